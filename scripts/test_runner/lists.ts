@@ -40,6 +40,7 @@ export const TEST_LISTS: TestLists = {
     "tests/features/cluster/one_address_test.ts",
     "tests/features/regions",
     "tests/features/history/nodes_test.ts",
+    "tests/features/libsql/forgotten_ids_test.ts",
     "tests/features/long_writes/wait_test.ts",
     "tests/features/long_writes/abort_test.ts",
     "tests/features/long_writes/finite_test.ts",

@@ -81,6 +81,14 @@ export const LOOKUP = {
   forgotten: "x",
 } as const;
 
+/**
+ * The id of a lookup that asks for the request with this key and all its statements, of any user. After
+ * `LOOKUP.none` comes the replicated time of the lookup.
+ */
+export function anyPositionOf(key: string): string {
+  return `${key},`;
+}
+
 /** Both bits together mark a request id. */
 export const FLAG_REQUEST_ID = FLAG.key | FLAG.session;
 

@@ -18,7 +18,7 @@
  *   8   Dust 0.8.0: apply version 8; leases (E3); strict quotes by default; text parameters that
  *       look like blobs; `case_sensitive_like`; a client's own wait for the write lock; paged results;
  *       stored results as records; request ids (X3)
- *   9   Dust 0.9.0: apply version 9; promotion and demotion by an operator
+ *   9   Dust 0.9.0: apply version 9; promotion and demotion by an operator; keys as request ids
  */
 import { FatalError } from "../base/errors/errors.ts";
 import { FORMAT, type ResultFormat } from "./request.ts";
@@ -40,6 +40,9 @@ export const FEATURE_LEVEL_CONNECTIONS = 2;
 
 /** The first level at which an operator can promote and demote members. Only for Dust 0.8. */
 export const FEATURE_LEVEL_ROLES = 9;
+
+/** The first level at which a key without a time (X2) is a request id, like all others. Only for Dust 0.8. */
+export const FEATURE_LEVEL_KEY_IDS = 9;
 
 /**
  * Only for Dust 0.8, which would take a request with `FORMAT.bothErrors` for another than the same

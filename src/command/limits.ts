@@ -42,3 +42,6 @@ export const TRANSACTION_BUDGET = {
   resultBytes: 1024 * 1024,
   rowidRuns: 256,
 } as const;
+
+/** A result of this size is stored with its request id (X3) under any load. It must not change. */
+export const SMALL_RESULT_BYTES = 1024;

@@ -155,12 +155,8 @@ export interface TransactionRequest {
   readonly describes: boolean;
   /** Whether the results, which are of one statement, may have a `rest`. */
   readonly isPaged?: boolean | undefined;
-  /**
-   *   read     must not write, and fails if it would
-   *   write    needs the write lock
-   *   either   needs the write lock only if it writes
-   */
-  readonly access: "read" | "write" | "either";
+  /** Whether the statement is a COMMIT, which ends the transaction even if that has failed. */
+  readonly isCommit?: boolean | undefined;
   /** The client's `Authorization` header. */
   readonly credentials?: string | undefined;
 }

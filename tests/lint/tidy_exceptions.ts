@@ -29,6 +29,12 @@ export const EXCEPTIONS: readonly Exception[] = [
   },
   {
     rule: "package",
+    path: "src/node/requests/transaction/request_note.ts",
+    count: 1,
+    reason: "A hash does no I/O, and is deterministic",
+  },
+  {
+    rule: "package",
     path: "tests/features/undo/plain_sqlite.ts",
     count: 1,
     reason: "An independent reference, which opens no file",

@@ -39,6 +39,7 @@ import {
 } from "./shared/exchange.ts";
 import { STREAM_IDLE_MS_DEFAULT } from "./limits.ts";
 import { BodyReader } from "./request/request_body.ts";
+import { SlowUploads } from "./request/slow_uploads.ts";
 import { DataResponses } from "./response/data_responses.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { SocketEndpoint } from "./websocket/socket_endpoint.ts";
@@ -118,6 +119,7 @@ export class HttpApi {
     const { streamIdleMsMax: idleMsMax = STREAM_IDLE_MS_DEFAULT } = options;
     const guard = new AccessGuard({ users, databases });
     const data = this.data = guard.around(database);
+    const slowUploads = new SlowUploads(data, clock);
     const pipelines = this.pipelines = new Pipelines({
       ...options,
       database: data,
@@ -160,9 +162,26 @@ export class HttpApi {
       guard,
       backup: new BackupEndpoint({ admin, databases, users, clock, responses, counters }),
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
-      data: new DataEndpoints({ database: data, clock, dataResponses, bodies, counters, nextId }),
+      data: new DataEndpoints({
+        database: data,
+        clock,
+        dataResponses,
+        bodies,
+        slowUploads,
+        counters,
+        nextId,
+      }),
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),
-      hrana: new HranaEndpoint({ pipelines, clock, counters, responses, unread, bodies, users }),
+      hrana: new HranaEndpoint({
+        pipelines,
+        clock,
+        counters,
+        responses,
+        unread,
+        bodies,
+        slowUploads,
+        users,
+      }),
       pipelines,
       load: new LoadEndpoint({ database, admin, dataResponses, bodies, uploads, counters }),
       streams: new SubscriptionEndpoints({ ...options, databases, responses, unread, bodies }),

@@ -161,6 +161,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
       execute: (request) => api.data.execute(request).then(toResults),
       query: (request) => api.data.query(request).then(toResults),
       request: (request) => api.data.request(request).then(toResults),
+      lookUp: ({ id, client }) => api.data.lookUp(id, client),
       confirmReads: ({ timeoutMs, level }) => this.#confirmReads(timeoutMs, level),
       shareDatabase: (name) => this.#catalog.share(name),
       pipeline: (call) => {

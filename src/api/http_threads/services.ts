@@ -8,6 +8,9 @@ import type { User } from "../auth/user_file.ts";
 import type { ExecuteRequest, MixedRequest, ReadLevel } from "../../command/request.ts";
 import type { HranaError } from "../hrana/protocol/errors.ts";
 import type { PipelineResponse } from "../hrana/protocol/response.ts";
+import type { RequestId } from "../../command/deduplication.ts";
+import type { RequestClient } from "../../command/request.ts";
+import type { Lookup } from "../../node/ports/clients.ts";
 import type { CallerOptions } from "../hrana/stream/caller.ts";
 import type { DispatcherSettings } from "../http/dispatcher.ts";
 import type { ConnectionCountSettings } from "../http/server/connection_count.ts";
@@ -86,6 +89,7 @@ export interface MainService {
   execute(request: ExecuteRequest): Promise<Results>;
   query(request: MixedRequest): Promise<Results>;
   request(request: MixedRequest): Promise<Results>;
+  lookUp(question: { readonly id: RequestId; readonly client: RequestClient }): Promise<Lookup>;
   pipeline(
     call: CallerOptions & { readonly id: number; readonly body: string },
   ): Promise<PipelineResponse | HranaError>;

@@ -22,6 +22,7 @@ import { DenoEntropy } from "../../base/os/deno_entropy.ts";
 import { RelayClient } from "./relay_client.ts";
 import type { ChannelToMain, ThreadSetup } from "./services.ts";
 import type { ThreadCatalog } from "./thread_catalog.ts";
+import { SlowUploads } from "../http/request/slow_uploads.ts";
 import { ThreadPipelines } from "./thread_pipelines.ts";
 
 /** Each thread takes the ids of its reads from a range of this size. The main thread's is first. */
@@ -55,7 +56,16 @@ export class ThreadApi implements ServedApi {
     });
     let count = 0;
     const nextId = (): number => setup.number * IDS_PER_THREAD + count++ % IDS_PER_THREAD;
-    const data = new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId });
+    const slowUploads = new SlowUploads(database, clock);
+    const data = new DataEndpoints({
+      database,
+      clock,
+      dataResponses,
+      bodies,
+      slowUploads,
+      counters,
+      nextId,
+    });
     const pipelines = this.pipelines = new ThreadPipelines(main, {
       ...{ database, clock, nextId, entropy: new DenoEntropy(), bodyBytesMax: setup.bodyBytesMax },
       hasStrictQuotes: setup.hasStrictQuotes,
@@ -68,6 +78,7 @@ export class ThreadApi implements ServedApi {
       responses,
       unread,
       bodies,
+      slowUploads,
       users,
     });
     const routes = this.#routes = addDataRoutes(addPipelineRoutes(new Routes(), hrana), data);

@@ -11,10 +11,12 @@ import {
   type ExecuteRequest,
   type MixedRequest,
   type QueryRequest,
+  type RequestClient,
 } from "../../command/request.ts";
 import { assertTokenHolds } from "../http/access/access_guard.ts";
 import type { Counters } from "../http/shared/counters.ts";
-import type { DataPort } from "../../node/ports/clients.ts";
+import type { RequestId } from "../../command/deduplication.ts";
+import type { DataPort, Lookup } from "../../node/ports/clients.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../../node/limits.ts";
 import type { QueryOutcome, ShortReadOutcome } from "../../node/ports/queries.ts";
 import { type ConfirmedLevel, isAnswerAt } from "../../node/member/read/read_confirmations.ts";
@@ -101,6 +103,10 @@ export class ThreadDatabase implements DataPort {
 
   request(request: MixedRequest): Promise<DatabaseResponse> {
     return this.#read("request", request);
+  }
+
+  lookUp(id: RequestId, client: RequestClient): Promise<Lookup> {
+    return this.#options.main.call("lookUp", { id, client });
   }
 
   cancel(id: number): void {

@@ -25,10 +25,10 @@ export class ThreadPipelines {
 
   onCluster(cluster: ThreadCluster): void {
     this.clusterId = cluster.clusterId;
-    const begin = (): never => {
+    const newTransaction = (): never => {
       throw new AssertionError("ThreadPipelines: a stateless pipeline has begun a transaction");
     };
-    this.#stateless = { ...this.#options, host: { ...cluster, begin, lookUp: begin, timeMs: 0 } };
+    this.#stateless = { ...this.#options, host: { ...cluster, newTransaction } };
   }
 
   /** @see Pipelines.run */

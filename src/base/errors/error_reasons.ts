@@ -103,6 +103,7 @@ export const PATTERNS = {
   overTime: /^(?:execute timeout$|(?:statement aborted: it|a statement) ran longer than )/,
   /** A write has run, but its results were too large to store for a repeat, or to return. */
   resultsLost: /^(?:Cannot repeat the answer |The request has run, but its results )/,
+  futureKey: /^Invalid Idempotency-Key: its time is ahead/,
   notAByte: /^unsupported type (-?\d.*)$/,
   missingParameter: /^no value for parameter (.*): check the names of the values$/s,
   tooFewArguments: /^not enough args to execute query: want \d+ got (\d+)$/,

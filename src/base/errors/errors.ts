@@ -52,6 +52,12 @@ export function isCode(error: unknown, code: ErrorCode): error is OperatingError
   return error instanceof OperatingError && error.code === code;
 }
 
+/** Whether `error` means that a leader or a connection was lost, and that another attempt may succeed. */
+export function isLost(error: unknown): error is OperatingError {
+  return error instanceof InterruptedError || isCode(error, "outcome_unknown") ||
+    isCode(error, "not_leader") || isCode(error, "not_ready");
+}
+
 /** The result of `call`; undefined if it rejects with an `OperatingError`. */
 export async function unlessFailed<Result>(call: Promise<Result>): Promise<Result | undefined> {
   try {

@@ -3,7 +3,6 @@ import type { OperatingError } from "../../base/errors/errors.ts";
 import type { DatabaseSettings } from "../../base/names/named_database.ts";
 import type { Eventual } from "../../base/async/when_known.ts";
 import type { ConfigureDatabaseCommand, DropDatabaseCommand } from "../../command/command.ts";
-import type { Results } from "../../command/hrana/result_records.ts";
 import type {
   CatalogClient,
   CreateRequest,
@@ -14,11 +13,10 @@ import type {
   QueryRequest,
   RequestClient,
   StreamCall,
-  TransactionRequest,
 } from "../../command/request.ts";
-import type { Entropy } from "../../base/os/entropy.ts";
 import type { NamedDatabase } from "./named_databases.ts";
 import type { LOOKUP, RequestId } from "../../command/deduplication.ts";
+import type { Transaction, TransactionOptions } from "./transaction.ts";
 
 /** Implemented by the node's `RequestRouter`, and on each HTTP thread. */
 export interface DataPort {
@@ -33,6 +31,12 @@ export interface DataPort {
    * request may just have finished.
    */
   cancel(id: number): void;
+  /**
+   * Asks the log what has become of a request or a transaction (X3). If it is undecided and the id has a
+   * note, that becomes its error, and no attempt can take effect any more.
+   * @throws {OperatingError} as a write.
+   */
+  lookUp(id: RequestId, client: RequestClient): Promise<Lookup>;
 }
 
 /** The named databases. Its members throw `not_ready` during startup. */
@@ -109,6 +113,8 @@ export interface StreamsPort {
   readonly timeMs: number;
   /** Whether transactions begin on this node. Otherwise their streams must move to the leader. */
   readonly hostsTransactions: boolean;
+  /** The Raft term in which this node leads; undefined unless its lease (E3) proves that it does. */
+  readonly leadingTerm: number | undefined;
   /** Whether this node has stopped, and will never reach a leader again. */
   readonly hasStopped: boolean;
   /** `--local-reads`. */
@@ -120,7 +126,7 @@ export interface StreamsPort {
    * the healing or the leadership ends, or after a timeout.
    */
   healing(database: number | undefined): Promise<void> | undefined;
-  begin(options: TransactionOptions): Transaction;
+  newTransaction(options: TransactionOptions): Transaction;
   /**
    * Forwards a pipeline to another node.
    * @throws {OperatingError} `not_leader` if the call cannot have reached that node;
@@ -134,12 +140,6 @@ export interface StreamsPort {
   callLeader(call: StreamCall, onAttempt: (leader: number) => void): Promise<string | undefined>;
   /** Like `callNode`, but retries a failed call until a timeout. */
   revoke(nodeId: number, call: StreamCall): Promise<void>;
-  /**
-   * Asks the log what has become of a request or a transaction (X3). If it is undecided and the id has a
-   * note, that becomes its error, and no attempt can take effect any more.
-   * @throws {OperatingError} as a write.
-   */
-  lookUp(id: RequestId, client: RequestClient): Promise<Lookup>;
   readonly relayLeases: RelayLeasesPort;
   /** Sets the handler for the calls of other nodes. */
   onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
@@ -152,70 +152,6 @@ export interface Lookup {
   readonly text: string;
   /** The index of the entry that has stored it. */
   readonly index: number;
-}
-
-export interface TransactionOptions extends RequestClient {
-  /** Whether it should do without the write lock (F6). It takes it while the cluster cannot. */
-  readonly isConcurrent: boolean;
-  /** Whether the transaction only reads and names no level, so that it may be a local read (E8). */
-  readonly isLocalRead?: boolean;
-  /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
-  readonly beginsItself: boolean;
-  /** @see ConnectionState.lockWaitMs */
-  readonly lockWaitMs?: number | undefined;
-  /** The limit on the total size of the transaction's writing statements. */
-  readonly sizeBytesMax: number;
-  readonly entropy: Entropy;
-  readonly onLockExpired: (expiry: LockExpiry) => void;
-  readonly onCanceled?: (cause: OperatingError) => void;
-  /** Gives the id (X3) for the entry, when a statement commits. */
-  readonly commitId?: (() => RequestId | undefined) | undefined;
-  /**
-   * Set if it continues an interrupted transaction (F7), with that one's `basis` and `keepsLock`. It
-   * cannot commit before `onReplayed`.
-   */
-  readonly replays?: { readonly basis: string | undefined; readonly hadLock: boolean } | undefined;
-}
-
-/** Describes a transaction that has lost the write lock because of a timeout. */
-export interface LockExpiry {
-  readonly cause: OperatingError;
-  readonly heldMs: number;
-  readonly waitingCount: number;
-  readonly lastSql: string;
-}
-
-/** An interactive transaction (F2). It runs one request at a time. */
-export interface Transaction {
-  /** False once a statement has committed or rolled back the transaction. */
-  readonly isOpen: boolean;
-  /**
-   * Whether the transaction has run any statement with write access. If not, it needs no COMMIT.
-   */
-  readonly isWriting: boolean;
-  /** Whether the transaction holds the write lock, and will keep it while its client is idle. */
-  readonly keepsLock: boolean;
-  /** Its time, seed and rowids as signed text, once it has written. */
-  readonly basis: string | undefined;
-  /** The index of the transaction's log entry, once it has one. */
-  readonly commitIndex?: number;
-  /**
-   * Waits for the write lock, unless the transaction is concurrent.
-   * @throws the same errors as `run`.
-   */
-  beginWriting(): Promise<void>;
-  /**
-   * Runs the first SQL string, and maybe more. If that commits the transaction, resolves once the commit is durable.
-   * @throws {OperatingError} after rolling back. With `conflict` or `not_leader`, a new attempt at
-   * the transaction may succeed. With `outcome_unknown`, it may have committed.
-   */
-  run(request: TransactionRequest): Promise<Results>;
-  /** Rolls back the transaction, and fails its running request with `cause`. Idempotent. */
-  rollback(cause?: OperatingError): void;
-  /** Call when the statements of the interrupted transaction have run again. */
-  onReplayed(): void;
-  /** Call before a rollback, to keep its write lock free for a replay. */
-  reserveLock(): void;
 }
 
 /**

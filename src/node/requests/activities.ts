@@ -28,8 +28,8 @@ export type Withdraw = (sent: Uint8Array) => Promise<unknown>;
 /** A query, a write or a transaction. */
 export interface Work {
   readonly client: RequestClient;
-  /** Whether it has ended because of `cancel`, and without any effect. */
-  readonly isCanceled: boolean;
+  /** Whether it has ended because of `cancel`, and no attempt of it has any effect; undefined if unknown. */
+  readonly isCanceled: boolean | undefined;
   readonly hasLock?: boolean;
   describe(): Pick<Activity, "kind" | "state" | "sql">;
   /** Does nothing if it cannot be canceled now. */
@@ -73,7 +73,7 @@ export class Activities {
       .map(({ number, work, startedMs }) => ({ number, work, ageMs: nowMs - startedMs }));
   }
 
-  /** @returns undefined if it goes on all the same. */
+  /** @returns undefined if it may go on all the same. */
   async cancel(number: number, withdraw: Withdraw): Promise<"aborted" | "finished" | undefined> {
     const [clock, work] = [this.#clock(), this.#entries.get(number)?.work];
     const untilMs = clock.monotonicMs() + CANCEL_MS_MAX;
@@ -82,6 +82,7 @@ export class Activities {
       await work?.cancel(withdraw);
       await clock.sleep(CANCEL_RETRY_MS);
     }
+    if (work !== undefined && work.isCanceled === undefined) return undefined;
     return work?.isCanceled === true ? "aborted" : "finished";
   }
 }
@@ -144,7 +145,7 @@ export class ActiveQuery implements Work {
 
 export class ActiveWrite implements Work {
   readonly client: RequestClient & { readonly id?: number; readonly isAcknowledged?: boolean };
-  isCanceled = false;
+  isCanceled: Work["isCanceled"] = false;
   /** The command as it was last handed to a leader. */
   sent: Uint8Array;
 

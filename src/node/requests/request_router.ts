@@ -8,6 +8,7 @@ import type { LogIndex, NodeId } from "../../base/names/ids.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 import type { Eventual } from "../../base/async/when_known.ts";
+import type { RequestId } from "../../command/deduplication.ts";
 import { decodeForwardedRead } from "../../command/hrana/peer_json.ts";
 import {
   type Backup,
@@ -18,6 +19,7 @@ import {
   type LoadRequest,
   type MixedRequest,
   type QueryRequest,
+  type RequestClient,
 } from "../../command/request.ts";
 import { Activities } from "./activities.ts";
 import { DatabaseAdmin } from "./databases/database_admin.ts";
@@ -25,7 +27,7 @@ import { answerWrite } from "./forwarding/forwarded_writes.ts";
 import type { ForwardedWork } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { OpenedNode } from "./opened_node.ts";
-import type { DatabasesPort } from "../ports/clients.ts";
+import type { DatabasesPort, Lookup } from "../ports/clients.ts";
 import { ReadRequests } from "./read_requests.ts";
 import type { ConfirmedLevel } from "../member/read/read_confirmations.ts";
 import { StreamHost } from "./transaction/stream_host.ts";
@@ -62,7 +64,7 @@ export class RequestRouter {
     catchUp: () => this.catchUp(FORWARD_TIMEOUT_MS_DEFAULT),
     readsLocally: (database) =>
       this.#reads.searchLeader().then(() => this.#reads.readsLocally(database)),
-    lookUp: (id, client) => this.#writes.lookUp(id, client),
+    lookUp: (id, client) => this.lookUp(id, client),
     untilLocalRead: (database) => this.#reads.untilLocalRead(database),
   });
   readonly named: DatabasesPort = new DatabaseAdmin({
@@ -96,6 +98,10 @@ export class RequestRouter {
 
   execute(request: ExecuteRequest): Promise<DatabaseResponse> {
     return this.#writes.write(request, { rows: request.rows === true });
+  }
+
+  lookUp(id: RequestId, client: RequestClient): Promise<Lookup> {
+    return this.#writes.lookUp(id, client);
   }
 
   writeRefusal(

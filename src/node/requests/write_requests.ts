@@ -15,7 +15,7 @@ import { addToCounter } from "../../base/telemetry/statement_counters.ts";
 import type { Eventual } from "../../base/async/when_known.ts";
 import { changesCatalog, FLAG, KIND, kindByteOf, OFFSET } from "../../command/command_format.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import { withKnownFormat } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_KEY_IDS, withKnownFormat } from "../../command/feature_level.ts";
 import { RECORDS_FORMAT } from "../../command/hrana/result_records.ts";
 import { checkCommand, markAsScript, statementCountOf } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
@@ -143,7 +143,7 @@ export class WriteRequests {
     const { body, transaction, timeoutMs, format, idempotencyKey: key } = request;
     const { idempotencyUser: user = "" } = request;
     const options = { body, transaction, rows, timeoutMs };
-    let payload = body.kind !== "parsed" && body.text.length > LARGE_BODY_CHARACTERS
+    const payload = body.kind !== "parsed" && body.text.length > LARGE_BODY_CHARACTERS
       ? await stateMachine.readers.encodeExecute(options)
       : encodeExecuteBody(options);
     if (payload === undefined) {
@@ -154,16 +154,19 @@ export class WriteRequests {
       addToCounter(rows ? "request_stmts_rx" : "execute_stmts_rx", statementCountOf(payload));
     }
     if (request.isScript === true) markAsScript(payload);
-    if (key !== undefined) {
-      payload = attachDedupId(payload, { kind: "key", user, key, format });
+    if (key === undefined) return await this.propose(payload, request);
+    if (status.featureLevel < FEATURE_LEVEL_KEY_IDS) {
+      return await this.propose(
+        attachDedupId(payload, { kind: "key", user, key, format }),
+        request,
+      );
     }
-    return await this.propose(payload, request);
+    // The manual has its client send the key again only after an attempt without a response.
+    const requestId = { id: `${key}:${user}`, sinceMs: 0, isFirst: true };
+    return await this.propose(payload, { ...request, requestId });
   }
 
-  /**
-   * Proposes an encoded command, locally or through the leader. The command carries the client's
-   * idempotency key or no deduplication id at all.
-   */
+  /** Proposes an encoded command, locally or through the leader. */
   async propose(command: Uint8Array, request: ProposedRequest): Promise<DatabaseResponse> {
     const { requestId, database } = request;
     const payload = requestId === undefined ? command : withId(command, requestId, request.format);
@@ -172,15 +175,24 @@ export class WriteRequests {
     try {
       return await this.#send(active, request);
     } catch (error) {
-      active.isCanceled = hasReason(error, "canceled_by_operator");
-      if (requestId === undefined || requestId.isFirst === true) throw error;
-      return await this.#settleRefusal(error, { ...request, requestId });
+      if (!(error instanceof OperatingError)) throw error;
+      // The operator hears of it even if the client does not, and then repeats the request.
+      const isCanceled: boolean = hasReason(error, "canceled_by_operator");
+      active.isCanceled = isCanceled;
+      if (requestId === undefined || requestId.isFirst === true && !isCanceled) throw error;
+      if (!isCanceled && isFinal(error)) throw error;
+      const outcome = await this.#settleRefusal(error, { ...request, requestId });
+      if (isCanceled && outcome !== error) {
+        active.isCanceled = outcome instanceof OperatingError ? undefined : false;
+      }
+      if (outcome instanceof OperatingError) throw outcome;
+      return outcome;
     } finally {
       this.#activities.remove(number);
     }
   }
 
-  /** @see StreamsPort.lookUp */
+  /** @see DataPort.lookUp */
   async lookUp(id: RequestId, { database, credentials }: RequestClient): Promise<Lookup> {
     const { results, raftIndex: index } = await this.#opened().forwarding.write({
       payload: withDatabase(withId(NO_STATEMENTS, id, RECORDS_FORMAT), database),
@@ -200,23 +212,21 @@ export class WriteRequests {
 
   /**
    * This attempt was refused, but another may have been applied, or may still arrive. The log decides.
-   * @throws `error` once that is the outcome of all attempts; otherwise `outcome_unknown`.
+   * @returns `error` once that is the outcome of all attempts, the other's response, or `outcome_unknown`.
    */
   async #settleRefusal(
-    error: unknown,
+    error: OperatingError,
     request: ProposedRequest & { readonly requestId: AttemptId },
-  ): Promise<DatabaseResponse> {
-    if (!(error instanceof OperatingError)) throw error;
-    if (FINAL_CODES.has(error.code) && !PATTERNS.blocked.test(error.message)) throw error;
+  ): Promise<DatabaseResponse | OperatingError> {
     const found = error.code === "not_leader"
       ? undefined
       : await unlessFailed(this.lookUp({ ...request.requestId, note: error.message }, request));
     if (found?.kind === "applied") return { results: found.text, raftIndex: found.index };
     if (found?.kind === "failed" || found?.kind === "tooLarge" && error.code === "conflict") {
-      throw error;
+      return error;
     }
     const message = `${error.message}; an earlier attempt of this request may have been applied`;
-    throw new OperatingError("outcome_unknown", message, { cause: error });
+    return new OperatingError("outcome_unknown", message, { cause: error });
   }
 
   #send(active: ActiveWrite, request: ProposedRequest): Promise<DatabaseResponse> {
@@ -288,6 +298,11 @@ export class WriteRequests {
       () => writes.write(payload, format),
     );
   }
+}
+
+function isFinal({ code, message }: OperatingError): boolean {
+  return FINAL_CODES.has(code) && !PATTERNS.blocked.test(message) &&
+    !PATTERNS.futureKey.test(message);
 }
 
 function withId(payload: Uint8Array, { id, sinceMs, note }: RequestId, format: number): Uint8Array {

@@ -126,7 +126,8 @@ export class ActivityService {
     );
     if (outcome !== undefined) return outcome;
     const cause =
-      "it may be in the log already, was queued, or waits for another node; cancel what it waits for";
+      "it may be in the log already, was queued, or waits for another node or a majority; " +
+      "cancel what it waits for";
     throw new OperatingError("conflict", `Cannot cancel ${id}: ${cause}`);
   }
 

@@ -17,7 +17,8 @@ import { keepSql } from "../../command/parsing/short_sql.ts";
 import { bodyLength, type DatabaseResponse, type RequestBody } from "../../command/request.ts";
 import type { CallerOptions } from "../../api/hrana/stream/caller.ts";
 import type { DatabasePort } from "../../api/http/shared/database_port.ts";
-import type { DatabasesPort, LockExpiry, StreamsPort } from "../../node/ports/clients.ts";
+import type { DatabasesPort, StreamsPort } from "../../node/ports/clients.ts";
+import type { LockExpiry } from "../../node/ports/transaction.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { CUT, SHAPE_CHARACTERS_MAX, shapeOf } from "../../base/sql_text/shape.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
@@ -65,12 +66,12 @@ export function withSlowQueryLog(database: DatabasePort, options: Options): Data
   const timed =
     <Request extends Sql>(run: (request: Request) => Promise<DatabaseResponse>) =>
     (request: Request): Promise<DatabaseResponse> => untilLastRow(request, run, options);
-  const begin: StreamsPort["begin"] = (settings) => {
-    const transaction = database.streams.begin(settings);
+  const newTransaction: StreamsPort["newTransaction"] = (settings) => {
+    const transaction = database.streams.newTransaction(settings);
     return withMembers(transaction, {
-      run: (request) => {
+      run: (client, request) => {
         const end = startTiming({ ...request, database: settings.database }, options);
-        return transaction.run(request).finally(end);
+        return transaction.run(client, request).finally(end);
       },
     });
   };
@@ -78,7 +79,7 @@ export function withSlowQueryLog(database: DatabasePort, options: Options): Data
     execute: timed((request) => database.execute(request)),
     query: timed((request) => database.query(request)),
     request: timed((request) => database.request(request)),
-    streams: withMembers(database.streams, { begin }),
+    streams: withMembers(database.streams, { newTransaction }),
   });
 }
 

@@ -3,7 +3,11 @@ import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { asNodeParts } from "../../node/testing/exposed_node.ts";
 import { Contention } from "../../node/requests/transaction/contention.ts";
-import { InteractiveTransaction } from "../../node/requests/transaction/interactive_transaction.ts";
+import { beginPlainly } from "../../node/testing/plain_transaction.ts";
+import {
+  InteractiveTransaction,
+  type TransactionHost,
+} from "../../node/requests/transaction/interactive_transaction.ts";
 import { TransactionCounts } from "../../node/member/lock/transaction_counts.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { DenoEntropy } from "../../base/os/deno_entropy.ts";
@@ -53,7 +57,7 @@ class Setup implements AsyncDisposable {
   }
 
   /** Begins a transaction. @returns a function that runs one statement in it. */
-  begin(): (sql: string) => Promise<string> {
+  async begin(): Promise<(sql: string) => Promise<string>> {
     const { machine } = this;
     const locks = new DatabaseLocks({
       clock: new DenoClock(),
@@ -61,7 +65,7 @@ class Setup implements AsyncDisposable {
       isStalled: () => false,
       isDrained: () => true,
     });
-    const transaction = new InteractiveTransaction(() => ++this.#lastId, {
+    const host: TransactionHost = {
       ...asNodeParts({
         timeMs: Date.now(),
         term: 1,
@@ -85,19 +89,20 @@ class Setup implements AsyncDisposable {
       untilLocalRead: () => Promise.resolve(),
       untilWeakRead: () => undefined,
       catchUp: () => Promise.resolve(),
-    }, {
-      isConcurrent: false,
-      beginsItself: false,
-      sizeBytesMax: Infinity,
-      entropy: new DenoEntropy(),
-      onLockExpired: () => {},
-    });
+      leadingTerm: () => 1,
+      lookUp: () => Promise.reject(new Error("No request is repeated")),
+    };
+    const transaction = await beginPlainly(
+      {
+        timeMs: 0,
+        newTransaction: (options) =>
+          new InteractiveTransaction(() => ++this.#lastId, host, options),
+      },
+      { sizeBytesMax: Infinity, entropy: new DenoEntropy() },
+    );
     return (sql) =>
-      transaction.run({
-        body: parseRequest({ kind: "sql", text: sql }),
-        describes: false,
-        access: sql.startsWith("SELECT") ? "read" : "write",
-      }).then(({ statements }) => `[${statements[0]?.rows}]`);
+      transaction.run(parseRequest({ kind: "sql", text: sql }))
+        .then(({ statements }) => `[${statements[0]?.rows}]`);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -116,7 +121,7 @@ Deno.test("A transaction that fills memory spills the database and goes on; a re
   const url = new URL("../testing/full_writer_worker.ts", import.meta.url);
   const writer = new Worker(url, { type: "module" });
   await using setup = await Setup.start(folder, { live: { path: from, spillToDisk }, writer });
-  const [writing, reading] = [setup.begin(), setup.begin()];
+  const [writing, reading] = [await setup.begin(), await setup.begin()];
   await reading("SELECT count(*) FROM t");
   const seen = await writing("INSERT INTO u VALUES(hex(randomblob(8))) RETURNING a");
   strictEqual((await setup.machine.stats()).path, from);

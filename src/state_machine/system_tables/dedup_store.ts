@@ -44,6 +44,8 @@ const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 /** Stands for the user of a request id that has no time. No user's name has a colon. */
 const ID_USER = "::";
 
+const COMMA = 0x2c;
+
 const KEY_REUSED: EntryResult = {
   error: "Idempotency-Key was used before, with another request",
   code: "key_reused",
@@ -59,6 +61,13 @@ const FORGOTTEN: EntryResult = {
   error:
     "Cannot apply the write: its Idempotency-Key is too old to tell whether it was applied before",
   code: "outcome_unknown",
+};
+
+/** It would be forgotten before it counts as old. */
+const FROM_THE_FUTURE: EntryResult = {
+  error:
+    "Invalid Idempotency-Key: its time is ahead of the cluster's; take the time from Dust-Time",
+  code: "bad_request",
 };
 
 const LOOKUP_TAGS: Readonly<Record<number, string>> = {
@@ -216,7 +225,9 @@ export class DedupStore {
 
   #findRequest(reader: CommandReader): EntryResult | undefined {
     const seen = this.#seen(reader);
-    if (seen === undefined) return reader.sinceMs === 0 ? this.#refusalIfFull() : undefined;
+    if (seen === undefined) {
+      return reader.sinceMs === 0 ? this.#refusalIfFull() : this.#refusalIfAhead(reader);
+    }
     if (seen === "forgotten") return FORGOTTEN;
     if (reader.replay !== undefined) return DECIDED;
     // A lookup has stored an error without a hash.
@@ -231,19 +242,41 @@ export class DedupStore {
       const [index, outcome, answer] = seen;
       return { results: `${LOOKUP_TAGS[Number(outcome)]}${answer}`, index: Number(index) };
     }
+    const refusal = this.#refusalIfAhead(reader);
+    if (refusal !== undefined) return refusal;
+    if (this.#asksForAny(reader)) return LOOKUP.none + this.#context.record.lastTimeMs;
     if (note === "") return LOOKUP.none;
     this.#rememberRequest(reader, "", keep(ownIndex, { error: note }));
     return LOOKUP.failed + note;
   }
 
   #seen(reader: CommandReader): StoredRow | "forgotten" | undefined {
-    return reader.sinceMs === 0
-      ? this.#statements.key.rows(ID_USER, idOf(reader))[0]
-      : this.#recent.find(idOf(reader), reader.sinceMs);
+    const id = idOf(reader);
+    if (reader.sinceMs === 0) return this.#statements.key.rows(...this.#namesOf(id))[0];
+    return this.#asksForAny(reader)
+      ? this.#recent.findAny(id.slice(0, -1), reader.sinceMs)
+      : this.#recent.find(id, reader.sinceMs);
+  }
+
+  /** @see anyPositionOf */
+  #asksForAny(reader: CommandReader): boolean {
+    return this.#context.rules.checksIds === true && reader.bytes[reader.keyTo - 1] === COMMA;
+  }
+
+  #refusalIfAhead({ sinceMs }: CommandReader): EntryResult | undefined {
+    const { rules, record } = this.#context;
+    return rules.checksIds && sinceMs > record.lastTimeMs ? FROM_THE_FUTURE : undefined;
+  }
+
+  /** The row of an id without a time. One without a position is a key, a colon and a user. */
+  #namesOf(id: string): [user: string, key: string] {
+    if (!this.#context.rules.checksIds || id.includes(",")) return [ID_USER, id];
+    const at = id.lastIndexOf(":");
+    return [id.slice(at + 1), id.slice(0, at)];
   }
 
   #rememberRequest(reader: CommandReader, request: string, result: StoredResult): void {
-    if (reader.sinceMs === 0) this.#rememberKey([ID_USER, idOf(reader)], request, result);
+    if (reader.sinceMs === 0) this.#rememberKey(this.#namesOf(idOf(reader)), request, result);
     else this.#recent.add(idOf(reader), { request, result, draw: reader.seedLow });
   }
 

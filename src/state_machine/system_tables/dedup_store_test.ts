@@ -1,9 +1,9 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../command/request.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import type { DedupId } from "../../command/deduplication.ts";
+import { anyPositionOf, type DedupId } from "../../command/deduplication.ts";
 import { logIndex, term } from "../../base/names/ids.ts";
-import { WriteTransaction } from "../../node/requests/transaction/write_transaction.ts";
+import { WriterSteps } from "../../node/requests/transaction/writer_steps.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
@@ -459,7 +459,7 @@ Deno.test("a request id is remembered for a minute, and a later repeat is refuse
 Deno.test("a transaction's entry has no effect if its rollback has come first (X3)", async () => {
   for (const isRolledBack of [false, true]) {
     using test = new IdSetup();
-    const transaction = new WriteTransaction({
+    const transaction = new WriterSteps({
       ...{ id: 1, stateMachine: stepsOn(test.writer.writer), hasLock: true, sizeBytesMax: 1e6 },
       ...{ start: { nowMs: test.nowMs, seed: [1, 0] }, connection: undefined, rowids: undefined },
       commitId: () => ({ id: "a", sinceMs: test.nowMs }),
@@ -503,4 +503,28 @@ Deno.test("a lookup with a note decides against a write that comes later, but no
   match(test.send("early"), /"last_insert_id":1/);
   match(test.send("late"), /rolled back/);
   strictEqual(test.count(), "[[1]]");
+});
+
+Deno.test("an id from the future is refused, since it would be forgotten before it counts as old (X3)", () => {
+  using test = new IdSetup();
+  match(test.send("a", { sinceMs: test.nowMs + 1 }), /ahead of the cluster/);
+  strictEqual(test.count(), "[[0]]");
+});
+
+Deno.test("a lookup of any position finds the attempts of its own key only, or gives the time (X3)", () => {
+  using test = new IdSetup();
+  const lookUp = (key: string): string => test.send(anyPositionOf(key), { statements: [] });
+  for (const id of ["piped,3.0:ann", "plain:ann", "key-12:ann"]) test.send(id);
+  for (const key of ["piped", "plain"]) match(lookUp(key), /^=\d+ a/);
+  strictEqual(lookUp("key-1"), `n${test.nowMs}`);
+});
+
+Deno.test("an id without a time finds the key that Dust 0.8 has stored (X2)", () => {
+  using test = new IdSetup();
+  const index = test.writer.nextIndex;
+  const retry = { kind: "key", user: "ann", key: "order:1", format: 0 } as const;
+  const first = test.run(INSERT, { retry, nowMs: test.nowMs, rows: true });
+  strictEqual(test.send("order:1:ann", { sinceMs: 0 }), `=${index} ${first}`);
+  test.send("order:1:bob", { sinceMs: 0 });
+  strictEqual(test.count(), "[[2]]");
 });

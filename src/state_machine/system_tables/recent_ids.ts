@@ -6,6 +6,7 @@
  * They are rows of `sqlite_dust_key`, whose `user` is a colon and the number of their generation. No
  * user's name has a colon.
  */
+import type { Connection } from "../../sqlite/connection.ts";
 import {
   ID_GENERATION,
   ID_SWEEP,
@@ -40,6 +41,7 @@ type Generations = readonly [
 export class RecentIds {
   readonly #context: StoreContext;
   readonly #find: InternalStatement;
+  readonly #findAny: InternalStatement;
   readonly #add: InternalStatement;
   readonly #sweep: InternalStatement;
   readonly #read: InternalStatement;
@@ -51,6 +53,9 @@ export class RecentIds {
     this.#context = context;
     this.#find = own(`SELECT raft_index, outcome, answer, request FROM sqlite_dust_key
       WHERE user=? AND key=?`);
+    // A position follows a key after a comma, and a user after a colon.
+    this.#findAny = own(`SELECT raft_index, outcome, '' FROM sqlite_dust_key WHERE user=?1 AND
+      key > ?2 || ',' AND key < ?2 || ';' AND substr(key, length(?2) + 1, 1) IN (',', ':') LIMIT 1`);
     this.#add = own("INSERT OR REPLACE INTO sqlite_dust_key VALUES(?, ?, ?, ?, ?, ?)");
     this.#sweep = own(`DELETE FROM sqlite_dust_key WHERE (user, key) IN (SELECT user, key
       FROM sqlite_dust_key WHERE user > ':' AND user < ? ORDER BY user, key LIMIT ?)
@@ -70,9 +75,21 @@ export class RecentIds {
 
   /** @returns the stored result, followed by the hash of its request. */
   find(id: string, sinceMs: number): StoredRow | "forgotten" | undefined {
+    return this.#findWith(this.#find, id, sinceMs);
+  }
+
+  /** Like `find`, for any id that begins with this key. */
+  findAny(key: string, sinceMs: number): StoredRow | "forgotten" | undefined {
+    return this.#findWith(this.#findAny, key, sinceMs);
+  }
+
+  #findWith(
+    query: InternalStatement,
+    id: string,
+    sinceMs: number,
+  ): StoredRow | "forgotten" | undefined {
     const [, number, , , , rememberedMs] = this.#generations;
-    const row = this.#find.rows(userOf(number), id)[0] ??
-      this.#find.rows(userOf(number - 1), id)[0];
+    const row = query.rows(userOf(number), id)[0] ?? query.rows(userOf(number - 1), id)[0];
     // The limit applies only after the time was set back (T1).
     const limitMs = this.#context.record.lastTimeMs - ID_GENERATION.msMin;
     return row ?? (sinceMs < Math.min(rememberedMs, limitMs) ? "forgotten" : undefined);
@@ -114,6 +131,13 @@ export class RecentIds {
   get #generations(): Generations {
     return this.#cached ??= parse(this.#read.rows()[0]?.[0]);
   }
+}
+
+/** Makes a new file refuse the ids from before this time, whose writes a lost file may have applied. */
+export function forgetIdsBefore(connection: Connection, timeMs: number): void {
+  const generations: Generations = [0, 1, 0, 0, timeMs, timeMs];
+  const sql = "INSERT INTO sqlite_dust_key VALUES(?, '', '', 0, ?, ?)";
+  connection.query(sql, GENERATIONS_USER, OUTCOME.results, JSON.stringify(generations));
 }
 
 /** Reads `RecentIds.sizeBytes` on any connection. */

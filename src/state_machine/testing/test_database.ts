@@ -3,7 +3,7 @@ import { APPLY_VERSION, OFFSET } from "../../command/command_format.ts";
 import { type ConnectionState, parseConnection } from "../../command/connection_state.ts";
 import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 import type { ParsedRequest } from "../../command/request.ts";
-import { WriteTransaction } from "../../node/requests/transaction/write_transaction.ts";
+import { WriterSteps } from "../../node/requests/transaction/writer_steps.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { QueryRunner } from "../readers/query_runner.ts";
 import { openReader } from "../readers/reader.ts";
@@ -88,7 +88,7 @@ export class TestDatabase implements Disposable {
     statements: readonly string[],
   ): Promise<{ readonly outcomes: Outcome[]; readonly applied: unknown }> {
     const { writer } = this.writer;
-    const transaction = new WriteTransaction({
+    const transaction = new WriterSteps({
       id: 1,
       stateMachine: stepsOn(writer),
       hasLock: true,

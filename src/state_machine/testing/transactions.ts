@@ -3,12 +3,12 @@ import type { Statement } from "../../command/command.ts";
 import type { TransactionStep } from "../../node/ports/step.ts";
 import type {
   StepResult,
-  WriteTransaction,
-  WriteTransactionOptions,
-} from "../../node/requests/transaction/write_transaction.ts";
+  WriterSteps,
+  WriterStepsOptions,
+} from "../../node/requests/transaction/writer_steps.ts";
 import type { FileWriter } from "../writer/file_writer.ts";
 
-export function stepsOn(writer: FileWriter): WriteTransactionOptions["stateMachine"] {
+export function stepsOn(writer: FileWriter): WriterStepsOptions["stateMachine"] {
   return {
     runStep: (step) => Promise.resolve(writer.runStep(step)),
     rollback: (id) => writer.rollback(id),
@@ -27,7 +27,7 @@ export function firstStep(id: number, payload: Uint8Array): TransactionStep {
 
 /** Runs one statement. A concurrent transaction goes on as if it had got the lock when it needs it. */
 export async function runStatement(
-  transaction: WriteTransaction,
+  transaction: WriterSteps,
   statement: Statement,
 ): Promise<Pick<StepResult, "end"> & { readonly result: string }> {
   const outcome = await transaction.run([statement], { format: 0, mayTakeRowids: true });

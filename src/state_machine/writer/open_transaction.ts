@@ -4,7 +4,7 @@
  * become a log entry that takes effect only if it gives the same results.
  *
  * Any other work on its database suspends the transaction, which also rolls it back. Its owner
- * (node/requests/transaction/write_transaction.ts) then sends all its statements again. A concurrent
+ * (node/requests/transaction/writer_steps.ts) then sends all its statements again. A concurrent
  * transaction (F6) is suspended after each step. Each time it runs as the latest write, with a new
  * time and new rowids, unless its client has seen the old ones. It is then overtaken, and needs an
  * earlier place in the serial order (serial_order.ts).

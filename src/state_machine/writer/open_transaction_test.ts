@@ -4,9 +4,9 @@ import { reasonText } from "../../base/errors/error_reasons.ts";
 import type { Value } from "../../command/value.ts";
 import { FORMAT } from "../../command/request.ts";
 import {
-  WriteTransaction,
-  type WriteTransactionOptions,
-} from "../../node/requests/transaction/write_transaction.ts";
+  WriterSteps,
+  type WriterStepsOptions,
+} from "../../node/requests/transaction/writer_steps.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import {
   applyOnThread,
@@ -29,18 +29,18 @@ let lastId = 0;
 
 /** A client's transaction: its statements run on one writer, and its entry applies on any. */
 class Transaction {
-  readonly #writes: WriteTransaction;
+  readonly #writes: WriterSteps;
   /** Set once a statement has ended the transaction. */
   end: { readonly entry: Uint8Array | undefined } | undefined;
 
-  constructor(options: Pick<WriteTransactionOptions, "stateMachine">) {
+  constructor(options: Pick<WriterStepsOptions, "stateMachine">) {
     const defaults = { hasLock: true, start: START, connection: undefined, sizeBytesMax: 1e6 };
-    this.#writes = new WriteTransaction({ id: ++lastId, ...defaults, ...options });
+    this.#writes = new WriterSteps({ id: ++lastId, ...defaults, ...options });
   }
 
   static async begin(
     { writer }: TestWriter,
-    options: Partial<WriteTransactionOptions> = {},
+    options: Partial<WriterStepsOptions> = {},
   ): Promise<Transaction> {
     const stateMachine = stepsOn(writer);
     const transaction = new Transaction({ stateMachine, ...options });

@@ -27,6 +27,7 @@ const database: DatabasePort & AdminPort = {
   nodeId: "1",
   isRemoved: false,
   writeRefusal: () => undefined,
+  lookUp: () => Promise.resolve({ kind: "none", text: "", index: 0 }),
   execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),
   query: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),
   streams: new FakeDatabase().streams,

@@ -8,7 +8,10 @@ import { INITIAL_SETTINGS } from "../../../src/base/names/named_database.ts";
 import { serve } from "../../../src/cli/serve.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../../src/command/hrana/own_statements.ts";
 import { decodeBody } from "../../../src/command/request.ts";
-import type { Transaction } from "../../../src/node/ports/clients.ts";
+import {
+  beginPlainly,
+  type PlainTransaction,
+} from "../../../src/node/testing/plain_transaction.ts";
 import { RequestRouter } from "../../../src/node/requests/request_router.ts";
 import { DenoEntropy } from "../../../src/base/os/deno_entropy.ts";
 import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
@@ -27,7 +30,7 @@ const RATE_MS = 4_000;
 
 const LOAD = { format: 0, timeoutMs: 0, expectedBytes: 0, signal: new AbortController().signal };
 
-const transactions = new Map<string, Transaction>();
+const transactions = new Map<string, PlainTransaction>();
 
 const CALLS = {
   create: (node: RequestRouter, { name = "" }) =>
@@ -67,13 +70,14 @@ const CALLS = {
   },
   /** Runs a statement in the transaction `name`. */
   step: async (node: RequestRouter, { database = 0, sql = "", name = "" }) => {
-    const transaction = transactions.get(name) ?? node.streams.begin({
-      ...{ database, isConcurrent: name.startsWith("concurrent"), beginsItself: false },
-      ...{ sizeBytesMax: 1e6, entropy: new DenoEntropy(), onLockExpired: () => {} },
-    });
+    const options = {
+      database,
+      isConcurrent: name.startsWith("concurrent"),
+      entropy: new DenoEntropy(),
+    };
+    const transaction = transactions.get(name) ?? await beginPlainly(node.streams, options);
     transactions.set(name, transaction);
-    const request = { ...ownRequest([sql]), describes: false, access: "either" } as const;
-    const { statements: [result] } = await transaction.run(request);
+    const { statements: [result] } = await transaction.run(ownRequest([sql]).body);
     if (!transaction.isOpen) transactions.delete(name);
     return result?.error?.message ?? result?.rows.map((row) => JSON.parse(row)[0].value);
   },

@@ -3,6 +3,8 @@ import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/str
 import { existsSync } from "node:fs";
 import { logIndex } from "../../../src/base/names/ids.ts";
 import { fileBytes } from "../../../src/base/os/files/deno_disk_space.ts";
+import { statementCosts } from "../../../src/base/telemetry/statement_counters.ts";
+import { FEATURE_LEVEL } from "../../../src/command/feature_level.ts";
 import { EPOCH_MS, type TestWriterOptions } from "../../../src/state_machine/testing/fixtures.ts";
 import { rowsOf } from "../../../src/state_machine/testing/loads.ts";
 import { firstStep } from "../../../src/state_machine/testing/transactions.ts";
@@ -195,4 +197,27 @@ Deno.test("a forwarded write does not run again after the restore of a damaged d
   deepStrictEqual(rows(), []);
   node.apply(open(2n), forwarded(2n));
   deepStrictEqual(rows(), [[1]]);
+});
+
+Deno.test("a restored database refuses a request id from before it (X3)", () => {
+  using node = nodeWithThree();
+  const nowMs = EPOCH_MS + 3_600_000;
+  const keyed = (sinceMs: number) =>
+    write(1, INSERT, { nowMs, retry: { kind: "request", id: `${sinceMs}`, sinceMs, format: 0 } });
+  node.apply(
+    command({ kind: "raise_level", level: FEATURE_LEVEL }),
+    keyed(nowMs - 30_000),
+    command({ kind: "create_database", name: "d1", nonce: "new", foreignKeys: false, replaces: 1 }),
+    write(1, "CREATE TABLE t(a)"),
+  );
+  match(JSON.stringify(node.apply(keyed(nowMs - 30_000)).answers), /too old to tell/);
+  node.apply(keyed(nowMs - 2_000));
+  deepStrictEqual(rowsOf(`${node.paths.get(1)}`, "SELECT a FROM t"), [[1]]);
+});
+
+Deno.test("a dropped database leaves the table of statement costs", () => {
+  using node = nodeWithThree();
+  ok(statementCosts(2).list(2).length > 0);
+  node.apply(command({ kind: "drop_database", id: 2 }));
+  deepStrictEqual([statementCosts(2).list(2), statementCosts(3).list(3).length > 0], [[], true]);
 });

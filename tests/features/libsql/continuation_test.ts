@@ -192,7 +192,7 @@ Deno.test("Transactions continue when the leader is lost", async (test) => {
 
   await step("not with a time that the client has changed", async (follower, kill) => {
     const open = await pipeline(follower.node, ["BEGIN IMMEDIATE", "INSERT INTO t DEFAULT VALUES"]);
-    const [held, , head = "", ...journal] = String(open.baton).split(".");
+    const [, held, head = "", journal] = /^(.*?)\.\w+\.([\w-]+)(.*)$/.exec(`${open.baton}`) ?? [];
     const text = Buffer.from(head, "base64url").toString();
     const earlier = text.replace(/(?<=\[\d+,)\d{13}(?=,\[)/, (time) => `${Number(time) - 5_000}`);
     notStrictEqual(earlier, text);
@@ -203,7 +203,7 @@ Deno.test("Transactions continue when the leader is lost", async (test) => {
     await kill();
     const age =
       "SELECT round(unixepoch('subsec') - unixepoch(date() || ' ' || at, 'subsec')) FROM t";
-    const baton = [held, check, forged, ...journal].join(".");
+    const baton = `${held}.${check}.${forged}${journal}`;
     deepStrictEqual(summaryOf(await pipeline(follower.node, ["COMMIT"], { baton })), ["ok"]);
     ok(JSON.parse(await values(follower, age))[0][0] < 4);
   });

@@ -5,7 +5,7 @@
 import { isCode } from "../../../src/base/errors/errors.ts";
 import { encodeCommand, stampCommand } from "../../../src/command/command_encoder.ts";
 import { HeldRowids } from "../../../src/node/member/lock/held_rowids.ts";
-import { WriteTransaction } from "../../../src/node/requests/transaction/write_transaction.ts";
+import { WriterSteps } from "../../../src/node/requests/transaction/writer_steps.ts";
 import { runStatement, stepsOn } from "../../../src/state_machine/testing/transactions.ts";
 import type { FileWriter } from "../../../src/state_machine/writer/file_writer.ts";
 import type { GeneratedEntry } from "./generated_log.ts";
@@ -26,7 +26,7 @@ export async function runInteractive(
   entry: GeneratedEntry,
 ): Promise<InteractiveOutcome> {
   const { number: id, nowMs, seed, connection, statements } = entry;
-  const transaction = new WriteTransaction({
+  const transaction = new WriterSteps({
     id,
     stateMachine: stepsOn(writer),
     // Every second one is concurrent (F6), and so runs again before each statement.

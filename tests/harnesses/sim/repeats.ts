@@ -6,6 +6,7 @@ import { catchProtocolError, protocolErrorOf } from "../../../src/api/hrana/prot
 import type { Outcome, PipelineResponse } from "../../../src/api/hrana/protocol/response.ts";
 import { Caller } from "../../../src/api/hrana/stream/caller.ts";
 import { runInBackground } from "../../../src/base/async/background.ts";
+import { PATTERNS } from "../../../src/base/errors/error_reasons.ts";
 import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { attemptAt } from "../../../src/command/request.ts";
 import { type RandomTransaction, randomTransaction } from "../../support/serial_run.ts";
@@ -90,15 +91,15 @@ export class Repeats {
         await this.#sleep(chance.pick(PAUSES_MS) ?? 0);
         continue;
       }
-      if (UNEXPECTED.test(reply?.code ?? "")) {
+      // The key has the time of a node whose clock has jumped.
+      const isAhead = PATTERNS.futureKey.test(reply?.message ?? "");
+      if (UNEXPECTED.test(reply?.code ?? "") && !isAhead) {
         this.#world.judge.fail(`transaction ${planned.id} has got ${reply?.code}`);
       }
       if (reply !== undefined) planned.outcome = "refused";
       baton = reply?.baton ?? baton;
       const ended = baton === undefined ? undefined : await this.#send(baton, ["ROLLBACK"], 3);
-      // On a full disk, a ROLLBACK succeeds although it cannot stop a late COMMIT.
-      const isSure = this.#world.counters.fullDisks === 0;
-      if (isSure && ended !== undefined && ended.code === undefined) planned.outcome = "refused";
+      if (ended !== undefined && ended.code === undefined) planned.outcome = "refused";
       return this.#world.count(planned.outcome === "refused" ? "repeatsRefused" : "repeatsUnknown");
     }
     planned.outcome = "done";

@@ -4,7 +4,8 @@
  */
 import { runInBackground } from "../../../src/base/async/background.ts";
 import { hasReason } from "../../../src/base/errors/error_reasons.ts";
-import { OperatingError } from "../../../src/base/errors/errors.ts";
+import { beginPlainly } from "../../../src/node/testing/plain_transaction.ts";
+import { isCode, OperatingError } from "../../../src/base/errors/errors.ts";
 import { NEW_CONNECTION } from "../../../src/command/connection_state.ts";
 import {
   decodeRecords,
@@ -81,7 +82,7 @@ export class Transactions {
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       if (hasReason(error, "transaction_conflict")) world.count("conflicts");
-      if (process.isAlive && error.code !== "outcome_unknown") planned.outcome = "refused";
+      if (process.isAlive && !mayHaveCommitted(error)) planned.outcome = "refused";
     }
   }
 
@@ -90,24 +91,19 @@ export class Transactions {
     database: RequestRouter,
     planned: RandomTransaction,
   ): Promise<void> {
-    const transaction = database.streams.begin({
+    const transaction = await beginPlainly(database.streams, {
       isConcurrent: planned.kind === "concurrent",
-      beginsItself: false,
-      sizeBytesMax: 1024 * 1024,
+      beginsWriting: this.#chance.happens(0.3),
       entropy: this.#chance,
       onLockExpired: () => this.#world.count("locksLost"),
     });
-    if (this.#chance.happens(0.3)) await transaction.beginWriting();
     for (const sql of [...planned.statements, "COMMIT"]) {
       await process.clock.sleep(this.#chance.pick(PAUSES_MS) ?? 0);
       if (this.#chance.happens(0.02)) {
         planned.outcome = "refused";
-        return transaction.rollback();
+        return void await transaction.rollback();
       }
-      const access = sql.startsWith("SELECT") ? "read" : "write";
-      planned.seen.push(
-        ...valuesOf(await transaction.run({ body: bodyOf([sql]), describes: false, access })),
-      );
+      planned.seen.push(...valuesOf(await transaction.run(bodyOf([sql]))));
     }
   }
 }
@@ -131,4 +127,9 @@ function valuesOf({ statements }: Results): readonly string[] {
     if (error !== undefined) throw new Error(`a valid statement failed: ${error.message}`);
     return rows.map((row) => JSON.parse(row)[0].value).join();
   });
+}
+
+/** A transaction reports a commit without a response as an interruption. */
+export function mayHaveCommitted(error: OperatingError): boolean {
+  return [error, error.cause].some((each) => isCode(each, "outcome_unknown"));
 }

@@ -5,6 +5,7 @@
 import { hasReason, PATTERNS, receivedError } from "../../../base/errors/error_reasons.ts";
 import { OperatingError } from "../../../base/errors/errors.ts";
 import type { SqlError } from "../../../command/hrana/result_records.ts";
+import { VerdictError } from "../../../command/verdict.ts";
 
 /** An error in the protocol's format. */
 export interface HranaError {
@@ -30,8 +31,28 @@ export class HranaProtocolError extends OperatingError {
 /** The protocol's form of an error that a pipeline has thrown; undefined if it has none. */
 export function protocolErrorOf(error: unknown): HranaError | undefined {
   if (!(error instanceof OperatingError) || error.code !== "bad_request") return undefined;
+  if (error instanceof VerdictError) return verdictError(error);
   const code = error instanceof HranaProtocolError ? error.hranaCode : "HRANA_PROTO_ERROR";
   return { message: error.message, code };
+}
+
+function verdictError({ verdict, reason }: VerdictError): HranaError {
+  const { message } = reason;
+  switch (verdict) {
+    case "rolled_back":
+      return transactionError(reason);
+    case "unknown":
+      return {
+        message: `The stream was lost, and its last request may have committed: ${message}`,
+        code: "OUTCOME_UNKNOWN",
+      };
+    case "expired":
+      return { message: `The stream has expired: ${message}`, code: "STREAM_EXPIRED" };
+    case "results_lost":
+      return { message: `The transaction has committed, but ${message}`, code: RESULT_LOST };
+    case "key_reused":
+      return { message, code: "KEY_REUSED" };
+  }
 }
 
 /** For a pipeline that runs for another node or thread. @throws an error without such a form. */
@@ -179,7 +200,7 @@ export function statementError(
   return extended_code === sqlite.code ? error : { ...error, extended_code };
 }
 
-/** `parameter` is its name, or its number from 1. */
+/** The outcome of a BEGIN whose stream ends at once. */
 export const LEFT_OPEN = {
   kind: "error",
   error: {
@@ -189,6 +210,7 @@ export const LEFT_OPEN = {
   },
 } as const;
 
+/** `parameter` is its name, or its number from 1. */
 export function missingArgument(parameter: string): HranaError {
   const message =
     `Arguments do not match SQL parameters: value for parameter ${parameter} not found`;

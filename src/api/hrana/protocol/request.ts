@@ -20,6 +20,8 @@ const CONDITION_DEPTH_MAX = 100;
 
 const TRANSACTION_ID = /^[0-9a-f]{32}$/;
 
+const NO_TEXTS: StoredTexts = new Map();
+
 const TOO_DEEP = "The request is nested too deeply";
 
 /** A statement's SQL and its unvalidated arguments. */
@@ -53,16 +55,15 @@ export type StreamRequest =
   | { readonly type: "sequence" | "describe"; readonly sql: string }
   | { readonly type: "store_sql"; readonly sqlId: number; readonly sql: string }
   | { readonly type: "close_sql"; readonly sqlId: number }
-  | { readonly type: "get_autocommit" | "next_page" | "close" };
+  | { readonly type: "get_autocommit" | "next_page" | "close" }
+  /** A malformed request. Those before it run, and then the stream is closed with its error. */
+  | { readonly type: "invalid"; readonly error: OperatingError };
 
 /** Requests for one stream. */
 export interface Pipeline {
   /** Undefined for a new stream. */
   readonly baton: string | undefined;
-  /**
-   * A list in the protocol's JSON form, not validated yet. `readRequest` validates one request at a
-   * time, because one may store an SQL text that the next one uses.
-   */
+  /** A list in the protocol's JSON form. The node that runs it has the SQL texts that `readRequests` needs. */
   readonly requests: unknown;
   /** The JSON that it was parsed from, which can be passed on as it is. */
   readonly source?: string | undefined;
@@ -154,7 +155,9 @@ export async function relayedText(
     before_hrana3: isBeforeHrana3,
     // Never absent, or the client's own member of that name would count.
     client_address: address ?? null,
-    attempt: attempt === undefined ? null : [attempt.id, attempt.sinceMs, pipeline.firstAt ?? 0],
+    attempt: attempt === undefined
+      ? null
+      : [attempt.id, attempt.sinceMs, pipeline.firstAt ?? 0, attempt.isFirst === true],
     resumes: pipeline.resumes === true,
     linearizable: isLinearizable || undefined,
     lost_transaction: pipeline.lost,
@@ -205,14 +208,16 @@ export async function readPipeline(
   const { batch, requests } = body;
   const { savepoint }: Unchecked = Object(body.lost_transaction);
   const revokes = body.revokes === true;
-  const [id, sinceMs, firstAt] = Array.isArray(body.attempt) ? body.attempt : [];
+  const [id, sinceMs, firstAt, isFirst] = Array.isArray(body.attempt) ? body.attempt : [];
   return {
     baton: baton ?? undefined,
     batch,
     requests,
     revokes,
     address: typeof body.client_address === "string" ? body.client_address : undefined,
-    attempt: typeof id === "string" && Number.isSafeInteger(sinceMs) ? { id, sinceMs } : undefined,
+    attempt: typeof id === "string" && Number.isSafeInteger(sinceMs)
+      ? { id, sinceMs, isFirst: isFirst === true }
+      : undefined,
     firstAt: Number.isSafeInteger(firstAt) ? firstAt : undefined,
     resumes: body.resumes === true,
     isBeforeHrana3: body.before_hrana3 === true,
@@ -238,9 +243,33 @@ function readTransactionId({ transaction_id: id = null }: Unchecked): string | u
   throw protocolError("transaction_id must have 32 hexadecimal digits");
 }
 
-/** @throws {OperatingError} `bad_request` */
-export function readRequests({ requests }: Pipeline): readonly unknown[] {
-  return listOf({ requests }, "requests");
+/** Validates the requests, and fills in the SQL texts that the stream or an earlier request has stored. */
+export function readRequests(
+  { requests }: Pick<Pipeline, "requests">,
+  stored: StoredTexts = NO_TEXTS,
+): Eventual<readonly StreamRequest[]> {
+  let own: Map<number, string> | undefined;
+  let invalid: StreamRequest | undefined;
+  const onError = (error: unknown): StreamRequest => {
+    if (!(error instanceof OperatingError)) throw error;
+    return invalid = { type: "invalid", error };
+  };
+  const read = (value: unknown): Eventual<StreamRequest> => {
+    try {
+      const request = invalid ?? readRequest(value, own ?? stored);
+      if (request instanceof Promise) return request.catch(onError);
+      if (request.type === "store_sql") (own ??= new Map(stored)).set(request.sqlId, request.sql);
+      if (request.type === "close_sql") (own ??= new Map(stored)).delete(request.sqlId);
+      return request;
+    } catch (error) {
+      return onError(error);
+    }
+  };
+  try {
+    return mapInSlices(listOf({ requests }, "requests"), read);
+  } catch (error) {
+    return [onError(error)];
+  }
 }
 
 /** @throws {OperatingError} `bad_request` */
@@ -281,8 +310,7 @@ function readStep(value: unknown, texts: StoredTexts): Step {
   };
 }
 
-/** @throws {OperatingError} `bad_request` */
-export function readStmt(value: unknown, texts: StoredTexts): Stmt {
+function readStmt(value: unknown, texts: StoredTexts): Stmt {
   const stmt: Unchecked = Object(value);
   const { args, named_args } = stmt;
   const want_rows = stmt.want_rows === false ? false : undefined;

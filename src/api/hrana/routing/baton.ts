@@ -56,8 +56,13 @@ export function statelessBaton(state: ConnectionState, cluster: Cluster, entropy
   return `${content}-${checkOf(content, cluster)}`;
 }
 
-export function heldBaton(kind: "held" | "open", nodeId: number, entropy: Entropy): string {
-  return `${kind}-${nodeId}-${random(entropy)}`;
+/** @param secret has 24 hexadecimal digits, and is the same for the batons of one held stream. */
+export function heldBaton(
+  kind: "held" | "open",
+  nodeId: number,
+  { secret, number }: { readonly secret: string; readonly number: number },
+): string {
+  return `${kind}-${nodeId}-${secret}${(number >>> 0).toString(16).padStart(8, "0")}`;
 }
 
 /** @returns `HeldBaton.text`; undefined for any other baton. */

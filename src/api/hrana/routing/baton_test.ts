@@ -9,6 +9,8 @@ const STATE = parseConnection("65_400_-41_2_7");
 const INVALID = { hranaCode: "STREAM_EXPIRED", message: /baton is not valid/ };
 const entropy = new DenoEntropy();
 
+const secret = "0123456789abcdef01234567";
+
 Deno.test("parseBaton() returns the connection or the node that a baton was made with (F4)", () => {
   for (const connection of [STATE, NEW_CONNECTION]) {
     const baton = statelessBaton(connection, CLUSTER, entropy);
@@ -16,9 +18,9 @@ Deno.test("parseBaton() returns the connection or the node that a baton was made
     notStrictEqual(statelessBaton(connection, CLUSTER, entropy), baton);
   }
   for (const kind of ["held", "open"] as const) {
-    const text = heldBaton(kind, 12, entropy);
+    const text = heldBaton(kind, 12, { secret, number: 1 });
     deepStrictEqual(parseBaton(text, CLUSTER), { kind, nodeId: 12, text, checkpoint: "" });
-    notStrictEqual(heldBaton(kind, 12, entropy), text);
+    notStrictEqual(heldBaton(kind, 12, { secret, number: 2 }), text);
   }
   const fresh = { kind: "stateless", connection: NEW_CONNECTION };
   deepStrictEqual(parseBaton(undefined, CLUSTER), fresh);
@@ -32,5 +34,5 @@ Deno.test("parseBaton() rejects a connection's baton that is altered, truncated 
     throws(() => parseBaton(altered, CLUSTER), INVALID, altered);
     throws(() => parseBaton(baton.slice(0, at), CLUSTER), INVALID);
   }
-  throws(() => parseBaton(heldBaton("held", 0, entropy), CLUSTER), INVALID);
+  throws(() => parseBaton(heldBaton("held", 0, { secret, number: 1 }), CLUSTER), INVALID);
 });

@@ -1,11 +1,11 @@
 /**
  * The end of a held baton, from which any leader can continue the stream (F7):
  *
- *   .CHECK.HEAD JOURNAL
+ *   .CHECK.HEAD TEXTS~JOURNAL
  *
- * HEAD is a JSON array in base64url, and JOURNAL is described in stream/journal.ts. Like that of other
- * batons, the check only detects an accident. A client gains nothing by forging the rest: the
- * statements run with its own permissions, and the time is signed.
+ * HEAD is a JSON array in base64url. TEXTS are the stream's SQL texts, and JOURNAL the statements of its
+ * transaction. Like that of other batons, the check only detects an accident. A client gains nothing by
+ * forging the rest: the statements run with its own permissions, and the time is signed.
  */
 import { Buffer } from "node:buffer";
 import {
@@ -13,16 +13,20 @@ import {
   parseConnection,
   STRICT_QUOTES_DECLINED,
 } from "../../../command/connection_state.ts";
-import { readArray } from "../stream/journal.ts";
+import { attemptAt } from "../../../command/request.ts";
+import { readArray } from "../stream/stored_sql.ts";
 import type { StreamCheckpoint } from "../stream/stream.ts";
-import type { TransactionCheckpoint } from "../stream/transaction_record.ts";
 import { checkOf, type Cluster, invalidBaton } from "./baton.ts";
 
-export interface Checkpoint extends StreamCheckpoint {
-  /** The id of the stream's first request. */
+/** The place of a request in its stream. Together, they are its id. */
+export interface Place {
   readonly stream: string;
-  /** That of the request which will present it. The first has 0. */
+  /** The first request has 0. */
   readonly number: number;
+}
+
+/** Its place is that of the request which will present it. */
+export interface Checkpoint extends StreamCheckpoint, Place {
   /** The replicated time at which it was made. */
   readonly timeMs: number;
 }
@@ -37,26 +41,35 @@ const PARTS = /^\.([0-9a-f]{1,8})\.([\w-]+)/;
 /** Bits of a head's flags. */
 const FLAG = {
   isRolledBack: 1,
-  hasJournal: 2,
+  hasTexts: 2,
+  /** Only for Dust 0.8, whose transaction may have the id of a key without a time. */
   isLasting: 4,
   hadLock: 8,
   mayWrite: 16,
   hasWritten: 32,
+  /** Replaces `hasTexts` in a transaction. Dust 0.8 knows neither this nor the journal, and rolls back. */
+  hasJournal: 64,
 } as const;
 
 export function checkpointText(checkpoint: Checkpoint, { cluster, database = 0 }: Scope): string {
-  const { stream, number, timeMs, connection, journal, transaction: open, isRolledBack } =
-    checkpoint;
+  const { stream, number, timeMs, texts, transaction: open, isRolledBack } = checkpoint;
+  const tail = open === undefined || texts === undefined
+    ? texts
+    : open.journal === undefined
+    ? undefined
+    : `${texts}~${open.journal}`;
   const flags = (isRolledBack ? FLAG.isRolledBack : 0) |
-    (journal === undefined ? 0 : FLAG.hasJournal) |
-    (open?.isLasting ? FLAG.isLasting : 0) | (open?.hadLock ? FLAG.hadLock : 0) |
-    (open?.mayWrite ? FLAG.mayWrite : 0) | (open?.hasWritten ? FLAG.hasWritten : 0);
-  const fields = [flags, number, timeMs, stream, connectionText(connection)];
+    (tail === undefined ? 0 : open === undefined ? FLAG.hasTexts : FLAG.hasJournal) |
+    (open?.hadLock ? FLAG.hadLock : 0) | (open?.mayWrite ? FLAG.mayWrite : 0) |
+    (open?.hasWritten ? FLAG.hasWritten : 0);
+  const connection = connectionText(checkpoint.connection);
+  const fields = [flags, number, timeMs, stream, connection];
   if (open !== undefined) {
-    fields.push(open.id, connectionText(open.start), open.digest, open.basis ?? "");
+    fields.push(open.id, connection, open.digest, open.basis ?? "");
+    fields.push(open.begin, `${open.sinceMs}`);
   }
   const head = Buffer.from(JSON.stringify(fields)).toString("base64url");
-  return `.${checkOf(`${database}${head}`, cluster)}.${head}${journal ?? ""}`;
+  return `.${checkOf(`${database}${head}`, cluster)}.${head}${tail ?? ""}`;
 }
 
 /** @throws {HranaProtocolError} */
@@ -69,26 +82,34 @@ export function parseCheckpoint(text: string, { cluster, database = 0 }: Scope):
       at < 3 ? Number.isSafeInteger(each) && Number(each) >= 0 : typeof each === "string"
     );
   if (!isValid) throw invalidBaton();
-  const [flags, number, timeMs, stream, connection, id, start, digest = "", basis] =
-    fields as readonly [number, number, number, string, string, ...string[]];
+  const [flags, number, timeMs, stream, connection, ...rest] = fields as readonly [
+    number,
+    number,
+    number,
+    string,
+    string,
+    ...string[],
+  ];
+  // Only for Dust 0.8, whose baton lacks the last two, and has another state of the connection after the id.
+  const [id, , digest = "", basis, begin = "BEGIN", since] = rest;
   const has = (name: keyof typeof FLAG): boolean => (flags & FLAG[name]) !== 0;
-  const transaction: TransactionCheckpoint | undefined = id === undefined ? undefined : {
-    id,
-    start: parseConnection(start, STRICT_QUOTES_DECLINED),
-    digest,
-    basis,
-    isLasting: has("isLasting"),
-    hadLock: has("hadLock"),
-    mayWrite: has("mayWrite"),
-    hasWritten: has("hasWritten"),
-  };
+  const hasTail = has(id === undefined ? "hasTexts" : "hasJournal");
+  const [texts, journal] = hasTail ? text.slice(parts.length).split("~") : [];
   return {
     stream,
     number,
     timeMs,
     connection: parseConnection(connection, STRICT_QUOTES_DECLINED),
-    journal: has("hasJournal") ? text.slice(parts.length) : undefined,
-    transaction,
+    texts,
     isRolledBack: has("isRolledBack"),
+    transaction: id === undefined ? undefined : {
+      ...{ id, begin, journal, digest, basis },
+      sinceMs: has("isLasting")
+        ? 0
+        : Number.parseInt(since ?? "") || attemptAt(timeMs, id, false).sinceMs,
+      hadLock: has("hadLock"),
+      mayWrite: has("mayWrite"),
+      hasWritten: has("hasWritten"),
+    },
   };
 }

@@ -3,6 +3,7 @@ import { runInBackground } from "../../../base/async/background.ts";
 import {
   InterruptedError,
   isCode,
+  isLost,
   notLeader,
   type OperatingError,
 } from "../../../base/errors/errors.ts";
@@ -12,7 +13,6 @@ import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { PipelineResponse } from "../protocol/response.ts";
 import type { HeldBaton } from "./baton.ts";
 import type { Caller } from "../stream/caller.ts";
-import { isLost } from "../stream/decisions.ts";
 import { throwIfError } from "../protocol/errors.ts";
 import { type Pipeline, relayedText } from "../protocol/request.ts";
 import { decodeRelayed } from "./relayed_response.ts";
@@ -47,7 +47,9 @@ export class PipelineRelay {
     let leader: number | undefined;
     try {
       const isRepeatable = caller.attempt !== undefined || pipeline.resumes === true;
-      const call = { ...await this.#callOf(pipeline, caller), isRepeatable };
+      // It may be sent more than once.
+      const attempt = caller.attempt && { ...caller.attempt, isFirst: false };
+      const call = { ...await this.#callOf(pipeline, caller, attempt), isRepeatable };
       const text = await this.#host.callLeader(call, (id) => leader = id);
       if (text !== undefined) return throwIfError(await decodeRelayed(text));
       if (leader !== undefined) caller.onRepeat();
@@ -68,7 +70,7 @@ export class PipelineRelay {
     caller: Caller,
   ): Promise<PipelineResponse> {
     try {
-      const call = await this.#callOf(pipeline, caller);
+      const call = await this.#callOf(pipeline, caller, caller.attempt);
       return throwIfError(await decodeRelayed(await this.#host.callNode(nodeId, call)));
     } catch (error) {
       if (!isLost(error)) throw error;
@@ -84,8 +86,12 @@ export class PipelineRelay {
     runInBackground(this.#host.revoke(holder, call), requestFailure);
   }
 
-  async #callOf(pipeline: Pipeline, caller: Caller): Promise<StreamCall> {
-    const { credentials, database, hops, level, isBeforeHrana3, address, attempt } = caller;
+  async #callOf(
+    pipeline: Pipeline,
+    caller: Caller,
+    attempt: Caller["attempt"],
+  ): Promise<StreamCall> {
+    const { credentials, database, hops, level, isBeforeHrana3, address } = caller;
     if (hops >= HOPS_MAX) throw notLeader();
     // The other node may have applied less than a local read (E8) has shown here.
     const isLinearizable = this.#host.hasLocalReads || level === "linearizable";

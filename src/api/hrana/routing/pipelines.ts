@@ -18,15 +18,16 @@ import type { StreamCall } from "../../../command/request.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { PipelineResponse } from "../protocol/response.ts";
 import { type Baton, heldPartOf, parseBaton } from "./baton.ts";
+import { parseCheckpoint } from "./checkpoint.ts";
+import { StoredSql } from "../stream/stored_sql.ts";
 import { Caller } from "../stream/caller.ts";
 import { Cursor } from "../stream/cursor.ts";
-import { mayHaveCommitted, rolledBack } from "../stream/decisions.ts";
-import { catchProtocolError, HranaProtocolError, LEFT_OPEN } from "../protocol/errors.ts";
+import { catchProtocolError, HranaProtocolError } from "../protocol/errors.ts";
 import { PipelineRelay, UnansweredError } from "./pipeline_relay.ts";
 import { type Pipeline, readPipeline, readRequests } from "../protocol/request.ts";
-import { beginsAndCloses } from "../stream/control.ts";
+import { VerdictError } from "../../../command/verdict.ts";
 import { encodeRelayed } from "./relayed_response.ts";
-import { beginsTransactionFirst, leavesTransaction, mayCommit } from "./request_effects.ts";
+import { beginsTransactionFirst, effectsOf, leavesTransaction } from "../stream/request_effects.ts";
 import { type RunOptions, StreamRunner, type StreamRunnerOptions } from "./stream_runner.ts";
 import { TransactionIds } from "./transaction_ids.ts";
 
@@ -73,13 +74,7 @@ export class Pipelines {
    * which Hrana has a form.
    */
   run(pipeline: Pipeline, caller: Caller): Promise<PipelineResponse> {
-    if (!beginsAndCloses(pipeline)) return this.#ids.run(pipeline, caller);
-    const between = readRequests(pipeline).slice(2)
-      .map(() => ({ kind: "get_autocommit", isAutocommit: true } as const));
-    return Promise.resolve({
-      baton: undefined,
-      results: [LEFT_OPEN, ...between, { kind: "close" }],
-    });
+    return this.#ids.run(pipeline, caller);
   }
 
   /**
@@ -110,7 +105,7 @@ export class Pipelines {
     } catch (error) {
       if (!(error instanceof InterruptedError)) throw error;
       if (baton.kind !== "stateless" && baton.checkpoint === "") {
-        throw lossOf(pipeline, baton, { caller, error });
+        throw await this.#lossOf(pipeline, baton, { caller, error });
       }
       if (caller.relay !== undefined) throw new OperatingError("outcome_unknown", error.message);
       caller.onRepeat();
@@ -133,7 +128,7 @@ export class Pipelines {
         if (!(error instanceof InterruptedError)) throw error;
         const isFinal = error instanceof UnansweredError || caller.attempt === undefined ||
           this.#host.hasStopped || clock.monotonicMs() >= untilMs;
-        if (isFinal) throw lossOf(pipeline, baton, { caller, error });
+        if (isFinal) throw await this.#lossOf(pipeline, baton, { caller, error });
       }
       caller.onRepeat();
       await clock.sleep(REPEAT_DELAY_MS);
@@ -177,7 +172,7 @@ export class Pipelines {
         // A request that the network has held back must not take the lock for a client that is gone.
         const isLate = isNew
           ? this.#host.relayLeases.isSilent(relay) || registry.isRevoked(baton)
-          : registry.isRevoked(baton) && !leavesTransaction(pipeline.requests);
+          : registry.isRevoked(baton) && !leavesTransaction(await readRequests(pipeline));
         if (isLate) throw notLeader();
       }
       return await encodeRelayed(await this.run(pipeline, caller));
@@ -187,31 +182,39 @@ export class Pipelines {
       signal?.removeEventListener("abort", onAbort);
     }
   }
-}
 
-/** What the client hears if no node has answered its pipeline. */
-function lossOf(
-  pipeline: Pipeline,
-  baton: Baton,
-  { caller: { attempt }, error }: { readonly caller: Caller; readonly error: OperatingError },
-): HranaProtocolError {
-  const requests = readRequests(pipeline);
-  // Others repeat only what has an id.
-  const isOnlyAttempt = baton.kind === "stateless"
-    ? attempt === undefined || attempt.isFirst === true
-    : baton.checkpoint === "";
-  const mayHaveRun = !(isOnlyAttempt && error instanceof UnansweredError && !error.mayHaveRun);
-  const isWithin = baton.kind === "open" ||
-    baton.kind === "stateless" && beginsTransactionFirst(requests);
-  if (mayHaveRun && (mayCommit(requests) || !isWithin && !leavesTransaction(requests))) {
-    return mayHaveCommitted(error.message);
+  /** What the client hears if no node has answered its pipeline. */
+  async #lossOf(
+    pipeline: Pipeline,
+    baton: Baton,
+    { caller: { attempt, database }, error }: {
+      readonly caller: Caller;
+      readonly error: OperatingError;
+    },
+  ): Promise<OperatingError> {
+    const stored = new StoredSql();
+    if (baton.kind !== "stateless" && baton.checkpoint !== "") {
+      const scope = { cluster: this.#host, database: database?.id };
+      stored.decode(parseCheckpoint(baton.checkpoint, scope).texts ?? "");
+    }
+    const requests = await readRequests(pipeline, stored.texts);
+    // A client or a proxy may have sent it before if it has a key, or a baton with a checkpoint.
+    const isOnlyAttempt = baton.kind === "stateless"
+      ? attempt === undefined || attempt.isFirst === true
+      : baton.checkpoint === "";
+    const mayHaveRun = !(isOnlyAttempt && error instanceof UnansweredError && !error.mayHaveRun);
+    const isWithin = baton.kind === "open" ||
+      baton.kind === "stateless" && beginsTransactionFirst(requests);
+    const { mayCommit } = effectsOf(requests, { isInTransaction: baton.kind === "open" });
+    if (mayHaveRun && (mayCommit || !isWithin && !leavesTransaction(requests))) {
+      return new VerdictError("unknown", error);
+    }
+    if (baton.kind !== "stateless") {
+      const message =
+        `The stream is unavailable: ${UNREACHABLE}; continue it through another node, or begin again`;
+      return new HranaProtocolError(message, "STREAM_UNREACHABLE");
+    }
+    // The client has no baton with which it could continue.
+    return new VerdictError("rolled_back", UNREACHABLE);
   }
-  if (baton.kind !== "stateless") {
-    const message =
-      `The stream is unavailable: ${UNREACHABLE}; continue it through another node, or begin again`;
-    return new HranaProtocolError(message, "STREAM_UNREACHABLE");
-  }
-  // The client has no baton with which it could continue.
-  const { message, code } = rolledBack(UNREACHABLE);
-  return new HranaProtocolError(message, code);
 }

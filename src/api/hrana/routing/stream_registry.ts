@@ -30,6 +30,8 @@ interface Waiting {
   readonly characters: number;
   readonly pagedBytes: number;
   readonly untilMs: number;
+  /** @see StreamsPort.leadingTerm */
+  readonly term: number | undefined;
   readonly endPause: (() => void) | undefined;
 }
 
@@ -42,19 +44,20 @@ export class StreamRegistry {
   readonly #waiting = new Map<string, Waiting>();
   #characters = 0;
   #pagedBytes = 0;
-  readonly #host: Pick<StreamsPort, "relayLeases">;
+  readonly #host: Pick<StreamsPort, "relayLeases" | "leadingTerm">;
   /** The streams whose latest request came through another node, with the baton of that request. */
   readonly #relayed = new Map<
     HranaStream,
     { readonly baton: string; readonly endLease: () => void }
   >();
   readonly #revoked = new Set<string>();
+  /** The batons that have expired unused: alone, and followed by the term in which this node has made them. */
   readonly #expired = new Set<string>();
 
   constructor({ clock, idleMsMax, host }: {
     readonly clock: Clock;
     readonly idleMsMax: number;
-    readonly host: Pick<StreamsPort, "relayLeases">;
+    readonly host: Pick<StreamsPort, "relayLeases" | "leadingTerm">;
   }) {
     this.#clock = clock;
     this.#idleMsMax = idleMsMax;
@@ -76,6 +79,7 @@ export class StreamRegistry {
       characters,
       pagedBytes,
       untilMs: this.#clock.monotonicMs() + this.#idleMsMax,
+      term: this.#host.leadingTerm,
       endPause: stream.keepsLock
         ? this.#host.relayLeases.watchPause(() => abort(stream, PAUSED))
         : undefined,
@@ -90,7 +94,7 @@ export class StreamRegistry {
   }
 
   #expire(): void {
-    for (const [baton, { stream, untilMs }] of this.#waiting) {
+    for (const [baton, { stream, untilMs, term }] of this.#waiting) {
       const leftMs = untilMs - this.#clock.monotonicMs();
       if (leftMs > 0) {
         this.#timer = this.#clock.startTimer(Math.ceil(leftMs), () => this.#expire());
@@ -100,7 +104,8 @@ export class StreamRegistry {
       const limit = `${formatDuration(this.#idleMsMax)} (--transaction-idle-timeout)`;
       stream.abortTransaction(new OperatingError("timeout", `it was idle for over ${limit}`));
       stream.close();
-      addBounded(this.#expired, baton, STREAMS_MAX);
+      addBounded(this.#expired, baton, 2 * STREAMS_MAX);
+      if (term !== undefined) addBounded(this.#expired, `${baton} ${term}`, 2 * STREAMS_MAX);
     }
     this.#timer = undefined;
   }
@@ -108,6 +113,17 @@ export class StreamRegistry {
   /** Whether the stream of this baton was closed because it was idle. */
   hasExpired(baton: string): boolean {
     return this.#expired.has(baton);
+  }
+
+  /** Whether the baton has expired here, and no other leader can have continued from it. */
+  isUnused(baton: string): boolean {
+    return this.#expired.has(`${baton} ${this.#host.leadingTerm}`);
+  }
+
+  /** Like `take`, but the baton stays valid. */
+  find(baton: string, database?: number): HranaStream | undefined {
+    const stream = this.#waiting.get(baton)?.stream;
+    return stream?.database === database ? stream : undefined;
   }
 
   /** Consumes a baton. @returns its stream, or undefined if the baton is unknown or expired. */

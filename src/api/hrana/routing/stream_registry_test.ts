@@ -11,7 +11,8 @@ import { StreamRegistry } from "./stream_registry.ts";
 
 Deno.test("a pipeline whose relay has given up begins no transaction, but the next one may", async () => {
   const relayLeases = { grant: () => () => {}, poll() {} };
-  const host = { relayLeases, begin: () => ({}) } as unknown as StreamsPort;
+  const transaction = { isOpen: true, begin() {}, abort() {} };
+  const host = { relayLeases, newTransaction: () => transaction } as unknown as StreamsPort;
   const registry = new StreamRegistry({ clock: new FakeClock(), idleMsMax: 1, host });
   const stream = new HranaStream({ host } as unknown as ConnectionOptions, NEW_CONNECTION);
   const caller = new Caller({

@@ -4,10 +4,11 @@ import { formatDuration } from "../../../base/formats/duration.ts";
 import { InterruptedError, notLeader, unlessFailed } from "../../../base/errors/errors.ts";
 import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { attemptAt } from "../../../command/request.ts";
+import { keyReused, VerdictError } from "../../../command/verdict.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
 import {
   catchProtocolError,
-  HranaProtocolError,
+  LEFT_OPEN,
   protocolErrorOf,
   requestError,
 } from "../protocol/errors.ts";
@@ -18,15 +19,14 @@ import {
   type PipelineResponse,
   type StreamResult,
 } from "../protocol/response.ts";
-import { beginsOnlyReads, mayBeginTransaction } from "../stream/batch.ts";
+import { mayBeginTransaction } from "../stream/batch.ts";
+import { beginsAndCloses, beginsOnlyReads, leavesTransaction } from "../stream/request_effects.ts";
 import { type Caller, connectionLost } from "../stream/caller.ts";
 import type { ConnectionOptions } from "../stream/connection.ts";
 import type { Cursor } from "../stream/cursor.ts";
 import { HranaStream } from "../stream/stream.ts";
-import { type Baton, type HeldBaton, heldBaton, statelessBaton } from "./baton.ts";
-import { checkpointText, parseCheckpoint } from "./checkpoint.ts";
-import { Continuation } from "./continuation.ts";
-import { mayCommit } from "./request_effects.ts";
+import { type Baton, type HeldBaton, heldBaton, invalidBaton, statelessBaton } from "./baton.ts";
+import { type Checkpoint, checkpointText, parseCheckpoint, type Place } from "./checkpoint.ts";
 import { StreamRegistry } from "./stream_registry.ts";
 import { StreamTurns, type Turn } from "./stream_turns.ts";
 
@@ -49,9 +49,19 @@ export interface RunOptions {
 interface Run extends RunOptions {
   readonly pipeline: Pipeline;
   readonly baton: Baton;
-  /** Its stream's id and its own number, if its baton has them. */
-  place?: { readonly stream: string; readonly number: number };
+  /** Undefined unless its baton has a checkpoint. */
+  place?: Place | undefined;
   turn?: Turn;
+  /** Set if no node holds its stream any more, or it is a repeat. */
+  checkpoint?: Checkpoint;
+}
+
+/** What the latest baton of a held stream says. */
+interface Holding {
+  readonly secret: string;
+  readonly number: number;
+  readonly place: Place | undefined;
+  readonly checkpointLength: number;
 }
 
 /** One per node. */
@@ -62,7 +72,7 @@ export class StreamRunner {
   readonly #options: StreamRunnerOptions;
   readonly #host: StreamsPort;
   readonly #turns: StreamTurns;
-  readonly #continuation: Continuation;
+  readonly #holdings = new WeakMap<HranaStream, Holding>();
   readonly #atLeader: (pipeline: Pipeline, caller: Caller) => Promise<PipelineResponse>;
 
   /** @param atLeader runs the rest of a pipeline that begins a transaction. */
@@ -75,7 +85,6 @@ export class StreamRunner {
     this.#atLeader = atLeader;
     this.registry = new StreamRegistry(options);
     this.#turns = new StreamTurns(options);
-    this.#continuation = new Continuation(options);
   }
 
   /** What a new transaction waits for, because it would only be aborted here. */
@@ -86,9 +95,6 @@ export class StreamRunner {
   /** @throws {InterruptedError} if it must be repeated on the leader; others after closing the stream. */
   async run(pipeline: Pipeline, baton: Baton, options: RunOptions): Promise<PipelineResponse> {
     const run: Run = { ...options, pipeline, baton };
-    const { caller } = run;
-    const hasCommittingText = baton.kind === "held";
-    caller.mayCommit = () => hasCommittingText || mayCommit(readRequests(pipeline));
     try {
       const stream = baton.kind === "stateless"
         ? new HranaStream(this.#options, baton.connection, pipeline.lost)
@@ -105,45 +111,86 @@ export class StreamRunner {
   async #find(baton: HeldBaton, run: Run): Promise<HranaStream> {
     const { caller, pipeline } = run;
     const database = caller.database?.id;
-    if (baton.checkpoint === "") {
-      const stream = this.registry.take(baton.text, database);
-      if (stream === undefined) throw this.#expired();
-      this.#identify(caller);
-      return stream;
-    }
-    const checkpoint = parseCheckpoint(baton.checkpoint, { cluster: this.#host, database });
-    run.place = checkpoint;
-    const id = `${checkpoint.stream}/${checkpoint.number}`;
-    await this.#enter(checkpoint, run, baton.text);
-    const held = this.registry.take(baton.text, database);
     const isRepeat = pipeline.resumes === true ||
       caller.attempt !== undefined && caller.attempt.isFirst !== true;
-    const timeMs = held ? this.#host.timeMs : checkpoint.timeMs;
-    caller.attempt = attemptAt(timeMs, id, held !== undefined && !isRepeat);
-    if (held !== undefined) return held;
-    const expiry = this.registry.hasExpired(baton.text) ? this.#expired() : undefined;
-    if (expiry === undefined) {
+    const held = this.registry.find(baton.text, database);
+    if (held !== undefined) {
+      const latest = baton.checkpoint === "" ? undefined : this.#holdings.get(held);
+      // A baton that something cuts would otherwise work until the first failover.
+      if (latest !== undefined && latest.checkpointLength !== baton.checkpoint.length) {
+        throw invalidBaton();
+      }
+      this.registry.take(baton.text, database);
+      const place = run.place = latest?.place;
+      if (place === undefined) {
+        this.#identify(caller);
+        return held;
+      }
+      caller.attempt = attemptAt(this.#host.timeMs, `${place.stream}/${place.number}`, !isRepeat);
+      await this.#enter(place, run).catch((error) => {
+        held.close();
+        throw error;
+      });
+      return held;
+    }
+    if (baton.checkpoint === "") throw this.#expired();
+    const checkpoint = parseCheckpoint(baton.checkpoint, { cluster: this.#host, database });
+    run.place = run.checkpoint = checkpoint;
+    await this.#enter(checkpoint, run);
+    caller.attempt = attemptAt(
+      checkpoint.timeMs,
+      `${checkpoint.stream}/${checkpoint.number}`,
+      false,
+    );
+    if (!this.registry.hasExpired(baton.text)) {
       await this.holdFor(caller);
       if (!run.isAtLeader && !this.#host.hostsTransactions) {
         throw new InterruptedError(notLeader().message);
       }
     }
-    if (caller.database !== undefined) this.#options.databases.assertAdmitted(caller.database);
-    return await this.#continuation.restore(checkpoint, { pipeline, caller, expiry });
+    const lost = checkpoint.isRolledBack ? {} : undefined;
+    const stream = new HranaStream(this.#options, checkpoint.connection, lost);
+    stream.stored.decode(checkpoint.texts ?? "");
+    return stream;
+  }
+
+  /** Gives a new stream what its baton has beyond the connection and the SQL texts (F7). */
+  async #resume(
+    stream: HranaStream,
+    { transaction, texts, isRolledBack }: Checkpoint,
+    { caller, baton, isLeaving }: Run & { readonly isLeaving: boolean },
+  ): Promise<void> {
+    const text = baton.kind === "stateless" ? "" : baton.text;
+    const expiry = this.registry.hasExpired(text) ? this.#expired() : undefined;
+    if (transaction === undefined) {
+      if (isLeaving) return;
+      if (expiry !== undefined) throw expiry;
+      if (isRolledBack) throw new VerdictError("rolled_back", "an earlier request has ended it");
+      if (texts !== undefined) return;
+      throw new VerdictError(
+        "expired",
+        "its node was lost, and it had stored too much SQL to continue",
+      );
+    }
+    const { sinceMs } = this.registry.isUnused(text)
+      ? attemptAt(this.#host.timeMs, transaction.id, false)
+      : transaction;
+    try {
+      await stream.resume({ ...transaction, sinceMs }, caller, { isLeaving, loss: expiry?.reason });
+    } catch (error) {
+      const isRolledBack = error instanceof VerdictError && error.verdict === "rolled_back";
+      throw isRolledBack && error.reason === expiry?.reason ? expiry : error;
+    }
   }
 
   /** Takes the stream's turn, and closes what another attempt has left. @throws {HranaProtocolError} if it is late. */
-  async #enter(
-    { stream, number }: NonNullable<Run["place"]>,
-    run: Run,
-    baton?: string,
-  ): Promise<void> {
+  async #enter({ stream, number }: Place, run: Run): Promise<void> {
     const { caller } = run;
     const database = caller.database?.id;
     const turn = await this.#turns.enter(caller.scoped(`${database}/${stream}`), number);
-    if (turn === undefined) throw this.#expired();
+    if (turn === undefined) throw number === 0 ? keyReused() : this.#expired();
     run.turn = turn;
-    const other = turn.baton === baton ? undefined : this.registry.take(turn.baton ?? "", database);
+    const other = this.registry.take(turn.baton ?? "", database);
     other?.interrupt(new InterruptedError("its request was repeated"));
     other?.close();
   }
@@ -159,15 +206,23 @@ export class StreamRunner {
     }
     try {
       if (database !== undefined) this.#options.databases.assertAdmitted(database);
-      const requests = readRequests(pipeline);
-      const isLeaving = Object(requests.at(-1)).type === "close";
-      stream.mayKeepState = baton.kind !== "stateless" || isLeaving || !this.registry.isFull;
+      const { checkpoint } = run;
+      const requests = await readRequests(pipeline, stream.stored.texts);
+      if (pipeline.baton === undefined && beginsAndCloses(requests)) return leftOpen(requests);
+      const isInTransaction = stream.isInTransaction || checkpoint?.transaction !== undefined;
+      caller.onRequests({ requests, firstAt: pipeline.firstAt ?? 0, isInTransaction });
+      if (checkpoint !== undefined) {
+        await this.#resume(stream, checkpoint, { ...run, isLeaving: leavesTransaction(requests) });
+      }
+      stream.mayKeepState = baton.kind !== "stateless" || requests.at(-1)?.type === "close" ||
+        !this.registry.isFull;
       return await this.#runRequests(stream, requests, run);
     } catch (error) {
-      stream.close();
       // The error says that the stream is closed, so its baton must not continue it.
-      const isFinal = !(error instanceof InterruptedError) && !caller.isDisconnected;
-      if (isFinal) await unlessFailed(this.#continuation.settle(stream, caller));
+      const isFinal = !(error instanceof InterruptedError || error instanceof VerdictError) &&
+        !caller.isDisconnected;
+      if (isFinal) await unlessFailed(stream.leave(caller));
+      stream.close();
       throw error;
     } finally {
       if (stream.isClosed || !stream.isInTransaction) this.registry.endRelay(stream);
@@ -176,24 +231,24 @@ export class StreamRunner {
 
   async #runRequests(
     stream: HranaStream,
-    requests: readonly unknown[],
+    requests: readonly StreamRequest[],
     run: Run,
   ): Promise<PipelineResponse> {
     const { caller, cursor, pipeline: { firstAt = 0 } } = run;
     const results: StreamResult[] = [];
     let hasRunSql = false;
     for (let at = 0; at < requests.length; at = results.length) {
-      const request = await stream.read(requests[at]);
+      const request = requests[at] as StreamRequest;
       caller.requestAt = firstAt + at;
       // After a lost transaction, a script gets past a ROLLBACK that would otherwise end it.
-      const mayBegin = !stream.isInTransaction &&
+      const mayBegin = !stream.isInTransaction && !stream.isClosed &&
         (stream.lost !== undefined && request.type === "sequence" ||
           await mayBeginTransaction(request));
       if (mayBegin && !await this.#mayBeginHere(request, run, { hasRunSql })) {
-        const rest = await this.#moveToLeader(stream, requests.slice(at), { run, hasRunSql });
+        const rest = await this.#moveToLeader(stream, at, { run, hasRunSql });
         return { ...rest, results: [...results, ...rest.results] };
       }
-      if (cursor !== undefined && "steps" in request) {
+      if (cursor !== undefined && "steps" in request && !stream.isClosed) {
         return { baton: await this.#fill(stream, request.steps, { ...run, cursor }), results };
       }
       hasRunSql ||= request.type !== "store_sql";
@@ -201,7 +256,8 @@ export class StreamRunner {
       if (together === undefined) results.push(await stream.handle(request, caller));
       else results.push(...await together);
     }
-    return { baton: await this.#keep(stream, run), results };
+    const hasBranched = stream.isInTransaction && results.some(isBranch);
+    return { baton: await this.#keep(stream, run, { hasBranched }), results };
   }
 
   /** Gives the pipeline an id, with which it is repeated if its transaction is interrupted. */
@@ -225,12 +281,7 @@ export class StreamRunner {
 
   /** @returns the id of the caller's pipeline. */
   #identify(caller: Caller): string {
-    const { timeMs } = this.#host;
-    caller.attempt ??= attemptAt(
-      timeMs,
-      `${timeMs}-${this.#options.entropy.bytes(12).toHex()}`,
-      true,
-    );
+    caller.attempt ??= attemptAt(this.#host.timeMs, this.#newId(), true);
     return caller.attempt.id;
   }
 
@@ -241,12 +292,15 @@ export class StreamRunner {
 
   async #moveToLeader(
     stream: HranaStream,
-    rest: readonly unknown[],
-    { run: { caller, baton }, hasRunSql }: { readonly run: Run; readonly hasRunSql: boolean },
+    from: number,
+    { run: { caller, baton, pipeline: { requests } }, hasRunSql }: {
+      readonly run: Run;
+      readonly hasRunSql: boolean;
+    },
   ): Promise<PipelineResponse> {
     // The relay finds the leader itself, and must know where a transaction has begun.
     if (caller.relay !== undefined && baton.kind === "stateless" && !hasRunSql) throw notLeader();
-    await this.#continuation.settle(stream, caller);
+    const rest = (requests as readonly unknown[]).slice(from);
     const stores = stream.stored.requests();
     const pipeline = {
       baton: statelessBaton(stream.connection, this.#host, this.#options.entropy),
@@ -276,12 +330,12 @@ export class StreamRunner {
     const filled = stream.fill(cursor, steps, caller);
     if (await Promise.race([filled.then(() => true), cursor.full])) {
       cursor.end();
-      return await this.#keep(stream, run);
+      return await this.#keep(stream, run, { hasBranched: true });
     }
     // The batch may still change the stream, so this baton is valid only once the batch has ended.
     const held = cursor.isDetached
       ? undefined
-      : heldBaton("held", this.#host.nodeId, this.#options.entropy);
+      : this.#nextBaton(stream, "held", { place: undefined, checkpointLength: 0 });
     const finish = (entries: readonly CursorEntry[]): void => {
       cursor.end(entries);
       if (held === undefined) return;
@@ -294,26 +348,32 @@ export class StreamRunner {
       finish([failure(error)]);
     };
     runInBackground(filled.then(() => finish([]), onError), requestFailure);
-    return held ?? await this.#keep(stream, run);
+    return held ?? await this.#keep(stream, run, { hasBranched: true });
   }
 
-  async #keep(stream: HranaStream, { caller, place, turn }: Run): Promise<string | undefined> {
-    const { entropy } = this.#options;
-    await this.#continuation.settle(stream, caller);
+  async #keep(
+    stream: HranaStream,
+    { caller, place, turn }: Run,
+    request: { readonly hasBranched: boolean },
+  ): Promise<string | undefined> {
     if (stream.isClosed) return undefined;
-    if (stream.isStateless) return statelessBaton(stream.connection, this.#host, entropy);
+    if (stream.isStateless) {
+      return statelessBaton(stream.connection, this.#host, this.#options.entropy);
+    }
+    const state = await stream.checkpoint(caller, request);
+    const next = {
+      stream: place?.stream ?? this.#streamIdOf(caller),
+      number: (place?.number ?? 0) + 1,
+    };
     const kind = stream.isInTransaction && !stream.stored.mayCommit ? "open" : "held";
-    const id = this.#identify(caller);
-    const baton = heldBaton(kind, this.#host.nodeId, entropy);
     const checkpoint = checkpointText(
-      {
-        ...stream.checkpoint(),
-        stream: place?.stream ?? id,
-        number: (place?.number ?? 0) + 1,
-        timeMs: this.#host.timeMs,
-      },
+      { ...state, ...next, timeMs: this.#host.timeMs },
       { cluster: this.#host, database: caller.database?.id },
     );
+    const baton = this.#nextBaton(stream, kind, {
+      place: next,
+      checkpointLength: checkpoint.length,
+    });
     // Others may be waiting for its lock. The stream stays, because a client that gets no baton sends
     // the rest of its transaction on a new stream, where each statement commits.
     if (caller.isDisconnected) stream.interrupt(connectionLost());
@@ -322,11 +382,46 @@ export class StreamRunner {
     return baton + checkpoint;
   }
 
-  #expired(): HranaProtocolError {
+  /** An application may send one key without a time with the requests of several streams. */
+  #streamIdOf(caller: Caller): string {
+    const id = this.#identify(caller);
+    return caller.attempt?.sinceMs === 0 ? this.#newId() : id;
+  }
+
+  #newId(): string {
+    return `${this.#host.timeMs}-${this.#options.entropy.bytes(12).toHex()}`;
+  }
+
+  #nextBaton(
+    stream: HranaStream,
+    kind: "held" | "open",
+    { place, checkpointLength }: Pick<Holding, "place" | "checkpointLength">,
+  ): string {
+    const { secret = this.#options.entropy.bytes(12).toHex(), number = 0 } =
+      this.#holdings.get(stream) ?? {};
+    const next = { secret, number: number + 1, place, checkpointLength };
+    this.#holdings.set(stream, next);
+    return heldBaton(kind, this.#host.nodeId, next);
+  }
+
+  #expired(): VerdictError {
     const limit = `${formatDuration(this.#options.idleMsMax)} (--transaction-idle-timeout)`;
-    return new HranaProtocolError(
-      `The stream has expired: it was idle for over ${limit}, or a later request has used it`,
-      "STREAM_EXPIRED",
+    return new VerdictError(
+      "expired",
+      `it was idle for over ${limit}, or a later request has used it`,
     );
   }
+}
+
+/** Whether a statement has failed or was skipped. */
+function isBranch(result: StreamResult): boolean {
+  if (result.kind === "batch") return result.outcomes.some((each) => each?.kind !== "ok");
+  return result.kind === "error" || result.kind === "cursor";
+}
+
+function leftOpen(requests: readonly StreamRequest[]): PipelineResponse {
+  const between = requests.slice(2).map(
+    () => ({ kind: "get_autocommit", isAutocommit: true } as const),
+  );
+  return { baton: undefined, results: [LEFT_OPEN, ...between, { kind: "close" }] };
 }

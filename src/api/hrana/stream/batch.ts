@@ -4,10 +4,10 @@
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
 import { whileInSlices } from "../../../base/os/deno_time_slices.ts";
-import { isScript, mainKeyword } from "../../../base/sql_text/statements.ts";
+import { mainKeyword } from "../../../base/sql_text/statements.ts";
 import { controlOf } from "../../../base/sql_text/transaction_scope.ts";
 import type { StepOutcome } from "../protocol/response.ts";
-import { beginModeOf, opensTransaction, transactionControlOf } from "./control.ts";
+import { opensTransaction, transactionControlOf } from "./control.ts";
 import { validateStatement } from "./statement_validation.ts";
 import {
   type Condition,
@@ -73,22 +73,6 @@ export function mayBeginTransaction(request: StreamRequest): Promise<boolean> | 
   if ("steps" in request) return leavesTransactionOpen(request.steps);
   if (request.type === "execute") return opensTransaction(request.stmt.sql);
   return request.type === "sequence" && opensTransaction(request.sql);
-}
-
-/** Whether every transaction that the request may begin is declared read-only. */
-export function beginsOnlyReads(request: StreamRequest): boolean {
-  const texts = "steps" in request
-    ? request.steps.map(({ stmt }) => stmt.sql)
-    : request.type === "execute"
-    ? [request.stmt.sql]
-    : request.type === "sequence"
-    ? [request.sql]
-    : [];
-  return texts.every((sql) => {
-    const kind = controlOf(sql)?.kind;
-    return !isScript(sql) && kind !== "savepoint" &&
-      (kind !== "begin" || beginModeOf(sql) === "READONLY");
-  });
 }
 
 /** Whether a step may begin a transaction that the batch does not complete in the usual form. */

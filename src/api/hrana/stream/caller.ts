@@ -4,6 +4,10 @@ import { InterruptedError, OperatingError } from "../../../base/errors/errors.ts
 import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { AttemptId, ReadLevel } from "../../../command/request.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
+import type { TransactionClient } from "../../../node/ports/transaction.ts";
+import type { StreamRequest } from "../protocol/request.ts";
+import type { Failure } from "../protocol/response.ts";
+import { effectsOf, type PipelineEffects, runsSql } from "./request_effects.ts";
 
 /** Limit on the total results of one HTTP request, because the response is built in memory. */
 export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
@@ -42,15 +46,24 @@ export interface CallerOptions {
   readonly relay?: number | undefined;
 }
 
+/** The part of a pipeline that runs on this node. */
+interface RunningRequests {
+  readonly requests: readonly StreamRequest[];
+  /** @see Pipeline.firstAt */
+  readonly firstAt: number;
+  /** Before the first. */
+  readonly isInTransaction: boolean;
+}
+
 /** One per pipeline. */
-export class Caller {
+export class Caller implements TransactionClient {
   /** Identifies the pipeline in all its attempts (X3). Routing sets it if the client has given none. */
   attempt: AttemptId | undefined;
   /** The position of the running request in the client's pipeline, and of the step or statement in that. */
   requestAt = 0;
   stepAt = 0;
-  /** Whether the pipeline has SQL that may commit a transaction. */
-  mayCommit: () => boolean = () => true;
+  /** @see Agreement.doubt */
+  doubt: Failure | undefined;
   /** Whether its results may have `rowBytes`, because `pipelineParts` will write them. */
   takesRowBytes = false;
   readonly credentials: string | undefined;
@@ -65,6 +78,8 @@ export class Caller {
   #isDisconnected = false;
   #cancel: (() => void) | undefined;
   #characters = 0;
+  #running: RunningRequests = { requests: [], firstAt: 0, isInTransaction: false };
+  #effects: PipelineEffects | undefined;
 
   constructor(
     {
@@ -90,6 +105,30 @@ export class Caller {
     this.credentials = credentials;
     this.mayWrite = mayWrite;
     this.hops = hops;
+  }
+
+  /** Call before the requests run. */
+  onRequests(running: RunningRequests): void {
+    [this.#running, this.#effects, this.doubt] = [running, undefined, undefined];
+  }
+
+  /** Most pipelines never need them. */
+  get effects(): PipelineEffects {
+    return this.#effects ??= effectsOf(this.#running.requests, this.#running);
+  }
+
+  /** Whether the pipeline may be repeated, and may write after what runs now, which takes so many steps. */
+  repeatsWriteAfter(stepCount: number): boolean {
+    if (this.attempt === undefined || !this.mayWrite) return false;
+    const { requests, firstAt } = this.#running;
+    const ownAt = this.requestAt - firstAt;
+    const own = requests[ownAt];
+    const hasLaterStep = own !== undefined && "steps" in own &&
+      own.steps.length > this.stepAt + stepCount;
+    // A long script need not be read.
+    if (!hasLaterStep && requests.findLastIndex(runsSql) <= ownAt) return false;
+    const [requestAt, stepAt] = this.effects.lastWrite ?? [-Infinity, 0];
+    return requestAt > ownAt || requestAt === ownAt && stepAt >= this.stepAt + stepCount;
   }
 
   /** The id of what runs now: a write, or a transaction that begins. It does not include the user. */

@@ -1,5 +1,6 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
-import type { OperatingError } from "../../../base/errors/errors.ts";
+import { InterruptedError, type OperatingError } from "../../../base/errors/errors.ts";
+import { isWrite, mayWrite } from "../../../base/sql_text/access.ts";
 import { type Eventual, whenKnown } from "../../../base/async/when_known.ts";
 import {
   type ConnectionState,
@@ -8,6 +9,7 @@ import {
 } from "../../../command/connection_state.ts";
 import {
   decodeRecords,
+  firstPageOf,
   RecordReader,
   RECORDS_FORMAT,
   type Results,
@@ -20,24 +22,27 @@ import {
   FORMAT,
   type ParsedRequest,
   type QueryRequest,
+  type TransactionRequest,
 } from "../../../command/request.ts";
-import type {
-  DatabasesPort,
-  DataPort,
-  LockExpiry,
-  StreamsPort,
-} from "../../../node/ports/clients.ts";
+import type { DatabasesPort, DataPort, Lookup, StreamsPort } from "../../../node/ports/clients.ts";
+import type { LockExpiry, Transaction } from "../../../node/ports/transaction.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { PIECE_CHARACTERS } from "../../../base/os/deno_large_json.ts";
 import { inSlice, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import type { Entropy } from "../../../base/os/entropy.ts";
 import { HeldResults } from "../../../base/os/deno_memory_budget.ts";
-import { isStatementFailure, requestError } from "../protocol/errors.ts";
+import {
+  isStatementFailure,
+  NOT_PERMITTED,
+  requestError,
+  transactionError,
+} from "../protocol/errors.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
-import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";
-import { type Caller, type CallerOptions, tooLarge } from "./caller.ts";
+import { type Failure, failure, type Outcome, type StreamResult } from "../protocol/response.ts";
+import { type Caller, type CallerOptions, connectionLost, tooLarge } from "./caller.ts";
+import { agreeOn } from "./agreed_outcomes.ts";
 import { type RowBytes, RowSplitter } from "./row_splitter.ts";
-import { isWrite, writesIn } from "./control.ts";
+import { writesIn } from "./control.ts";
 import type { CursorStep } from "./cursor.ts";
 import { descriptionOf, Outcomes } from "./outcomes.ts";
 
@@ -49,7 +54,7 @@ export interface ConnectionOptions {
   /** An HTTP thread has neither of these two, since it has no transactions, and only databases that refuse nothing. */
   readonly databases?: Pick<DatabasesPort, "refusal">;
   readonly guard?: { check(client: Pick<QueryRequest, "database" | "credentials">): Promise<void> };
-  readonly host: Pick<StreamsPort, "begin" | "lookUp" | "timeMs">;
+  readonly host: Pick<StreamsPort, "newTransaction">;
   readonly clock: Clock;
   readonly entropy: Entropy;
   /** Generates the ids by which database requests can be canceled. */
@@ -72,6 +77,8 @@ interface RunOptions {
   readonly readsOnly?: boolean;
   /** Takes large results while they are read. */
   readonly sink?: CursorStep | undefined;
+  /** Whether the outcomes may be stored, and so must be JSON. */
+  readonly isStored?: boolean;
 }
 
 /** One per stream. */
@@ -81,6 +88,8 @@ export class HranaConnection {
   /** The wait for the write lock that the running pipeline has asked for. */
   lockWaitMs: number | undefined;
   readonly #options: ConnectionOptions;
+  /** The last statement of a transaction, while its client has not fetched all its rows. */
+  paged: { readonly stmt: Stmt; readonly rest: StatementResult } | undefined;
 
   constructor(options: ConnectionOptions, state: ConnectionState) {
     this.#options = options;
@@ -135,14 +144,17 @@ export class HranaConnection {
   }
 
   /** Runs statements as one read or one log entry. An error is the last outcome. */
-  async run(stmts: readonly Stmt[], options: RunOptions): Promise<readonly Outcome[]> {
+  async run(stmts: readonly Stmt[], given: RunOptions): Promise<readonly Outcome[]> {
     const { clock, bodyBytesMax } = this.#options;
-    const { caller } = options;
+    const { caller, transaction } = given;
+    if (caller.doubt && stmts.some(({ sql }) => mayWrite(sql))) return [caller.doubt];
     // The leader decides about writes.
-    const refusal = this.refusal(caller);
-    if (refusal !== undefined) return [failure(requestError(refusal))];
+    const blocked = this.refusal(caller);
+    if (blocked !== undefined) return [failure(requestError(blocked))];
     // Statements can refer to stored texts, so their total can far exceed the size of the body.
-    if (options.transaction === true) assertBatchSize(stmts, bodyBytesMax);
+    if (transaction === true) assertBatchSize(stmts, bodyBytesMax);
+    const isStored = caller.repeatsWriteAfter(transaction ? stmts.length + 2 : 1);
+    const options = isStored ? { ...given, isStored } : given;
     const id = this.#begin(caller);
     const outcomes = new Outcomes(stmts, caller, clock);
     try {
@@ -153,11 +165,76 @@ export class HranaConnection {
       const isLarge = typeof results !== "string" || results.length > PIECE_CHARACTERS;
       if (isLarge) await this.#readLarge(results, outcomes, options);
       else for (const result of this.adopt(decodeRecords(results))) outcomes.add(result);
-      return outcomes.list;
     } catch (error) {
       if (!isStatementFailure(error)) throw error;
-      return [...outcomes.list.slice(0, stmts.length - 1), failure(requestError(error))];
+      const list = [...outcomes.list.slice(0, stmts.length - 1), failure(requestError(error))];
+      return isStored ? await this.#agree(list, caller, error) : list;
     }
+    return isStored && !outcomes.isWritten
+      ? await this.#agree(outcomes.list, caller)
+      : outcomes.list;
+  }
+
+  /**
+   * Runs the first statement in the transaction, and maybe more, up to an error. Several need `isWriting`.
+   * @throws as `Transaction.run`, except for the errors of a statement.
+   */
+  async runIn(
+    transaction: Transaction,
+    all: readonly Stmt[],
+    { caller, mayWrite, isCommit }: {
+      readonly caller: Caller;
+      readonly mayWrite: boolean;
+      readonly isCommit: boolean;
+    },
+  ): Promise<readonly Outcome[]> {
+    // Otherwise only the commit would meet the limits of the database.
+    const refusals = all.map(({ sql }) => this.refusal(caller, mayWrite ? sql : ""));
+    const [refusal] = transaction.hasFailed || isCommit && !transaction.isWriting ? [] : refusals;
+    if (refusal !== undefined && !isCommit) return [failure(requestError(refusal))];
+    if (refusal !== undefined) transaction.abort(refusal);
+    const stmts = refusals.some((each) => each !== undefined) ? all.slice(0, 1) : all;
+    const outcomes = new Outcomes(stmts, caller, this.#options.clock);
+    const [first] = stmts;
+    const isPaged = first?.paged === true;
+    this.paged = undefined;
+    const request = { stmts, describes: false, isPaged, isCommit };
+    const failed = await this.#sendIn(transaction, { ...request, caller }, (results) => {
+      outcomes.isWritten = !transaction.isOpen;
+      for (const result of this.adopt(results)) {
+        if (isPaged) this.#addPage(outcomes, first, result);
+        else outcomes.add(result);
+      }
+      return undefined;
+    });
+    return failed === undefined ? outcomes.list : [...outcomes.list, failed];
+  }
+
+  /** @returns undefined if the last statement has no more rows. */
+  nextPage(transaction: Transaction, caller: Caller): Outcome | undefined {
+    if (this.paged === undefined) return undefined;
+    const { stmt, rest } = this.paged;
+    const outcomes = new Outcomes([stmt], caller, this.#options.clock);
+    try {
+      this.#addPage(outcomes, stmt, rest);
+      return outcomes.list[0];
+    } catch (error) {
+      return this.failureIn(transaction, error);
+    }
+  }
+
+  /** Describes a statement with the schema that the transaction has made. */
+  describeIn(transaction: Transaction, sql: string, caller: Caller): Promise<StreamResult> {
+    const request = { stmts: [{ sql }], describes: true, caller };
+    return this.#sendIn(transaction, request, (results) => descriptionOf(results, caller));
+  }
+
+  /** Rolls the transaction back after an error. @throws the error unless it is that of one statement. */
+  failureIn(transaction: Transaction, error: unknown): Failure {
+    this.paged = undefined;
+    if (error instanceof InterruptedError || !isStatementFailure(error)) throw error;
+    transaction.abort(error);
+    return failure(transactionError(error));
   }
 
   async describe(sql: string, caller: Caller): Promise<StreamResult> {
@@ -171,6 +248,55 @@ export class HranaConnection {
       if (!isStatementFailure(error)) throw error;
       return failure(requestError(error));
     }
+  }
+
+  async #sendIn<Answer>(
+    transaction: Transaction,
+    { stmts, caller, describes, isPaged, isCommit }: Omit<TransactionRequest, "body"> & {
+      readonly stmts: readonly Stmt[];
+      readonly caller: Caller;
+    },
+    answerOf: (results: Results) => Answer,
+  ): Promise<Answer | Failure> {
+    if (transaction.isWriting && !caller.mayWrite) return NOT_PERMITTED;
+    try {
+      const body = await this.bodyOf(stmts);
+      interruptOnDisconnect(transaction, caller);
+      const { credentials } = caller;
+      const results = await transaction.run(caller, {
+        body,
+        describes,
+        isPaged,
+        isCommit,
+        credentials,
+      });
+      // The statement may have waited for its snapshot or for the lock. A commit has no rows.
+      if (transaction.isOpen && caller.database !== undefined) await this.checkAccess(caller);
+      return answerOf(results);
+    } catch (error) {
+      return this.failureIn(transaction, error);
+    }
+  }
+
+  #addPage(outcomes: Outcomes, stmt: Stmt, result: StatementResult): void {
+    const [page, rest] = firstPageOf(result);
+    this.paged = rest && { stmt, rest };
+    outcomes.add(page, { hasMore: rest !== undefined });
+  }
+
+  async #agree(
+    own: readonly Outcome[],
+    caller: Caller,
+    refusal?: OperatingError,
+  ): Promise<readonly Outcome[]> {
+    const { database, entropy } = this.#options;
+    const { isFirst = false, ...id } = this.#requestIdOf(caller) as AttemptId;
+    const client = { database: caller.database?.id, credentials: caller.credentials };
+    const lookUp = (note: string): Promise<Lookup> => database.lookUp({ ...id, note }, client);
+    const nonce = entropy.bytes(8).toHex();
+    const { outcomes, doubt } = await agreeOn(own, { refusal, isFirst, nonce, lookUp });
+    caller.doubt ??= doubt;
+    return outcomes;
   }
 
   /** @returns the id of a request that is canceled if the caller disconnects. */
@@ -206,7 +332,8 @@ export class HranaConnection {
       id,
       body,
       transaction: options.transaction === true,
-      format: RECORDS_FORMAT | (options.caller.usesProtobuf ? FORMAT.protobuf : 0),
+      format: RECORDS_FORMAT |
+        (options.caller.usesProtobuf && !options.isStored ? FORMAT.protobuf : 0),
       timeoutMs: 0,
       level: options.caller.level,
       freshnessMs: 0,
@@ -249,6 +376,13 @@ export class HranaConnection {
       if (typeof results !== "string") caller.assertSpace(reader.pending.length, outcomes);
     }
   }
+}
+
+/** Call before each piece of work in a transaction. */
+export function interruptOnDisconnect(transaction: Transaction, caller: Caller): void {
+  const interrupt = (): void => transaction.interrupt(connectionLost());
+  if (caller.isDisconnected) interrupt();
+  else caller.begin(interrupt);
 }
 
 /** Cancels a stream if the caller ends early. */

@@ -1,24 +1,16 @@
 /** Tells from the SQL text alone what a stream must do about transactions. */
-import type { TransactionRequest } from "../../../command/request.ts";
+import { isWrite } from "../../../base/sql_text/access.ts";
 import { whileInSlices } from "../../../base/os/deno_time_slices.ts";
 import {
   findStatement,
   firstKeyword,
-  firstTokens,
   isScript,
-  mainKeyword,
   nextStatement,
   skipBlank,
 } from "../../../base/sql_text/statements.ts";
-import { unquote } from "../../../base/sql_text/tokenizer.ts";
 import { controlOf, type Scope, scopeAfter } from "../../../base/sql_text/transaction_scope.ts";
-import type { Pipeline } from "../protocol/request.ts";
 
 const ENDING_KEYWORDS: ReadonlySet<string> = new Set(["COMMIT", "END", "ROLLBACK", "RELEASE"]);
-
-const WRITE_KEYWORDS: ReadonlySet<string> = new Set(
-  ["INSERT", "REPLACE", "UPDATE", "DELETE", "CREATE", "DROP", "ALTER"],
-);
 
 /** The first is an extension of libSQL, and the second of Turso. */
 const BEGIN_MODES = ["READONLY", "CONCURRENT", "IMMEDIATE", "EXCLUSIVE"] as const;
@@ -34,11 +26,6 @@ export function beginModeOf(sql: string): typeof BEGIN_MODES[number] | undefined
     : undefined;
 }
 
-/** Whether the first statement is known to write without compiling it. */
-export function isWrite(sql: string): boolean {
-  return WRITE_KEYWORDS.has(mainKeyword(sql));
-}
-
 /** The statements of a script for which `isWrite` holds. */
 export function* writesIn(script: string): Generator<string> {
   for (let from = skipBlank(script); from < script.length;) {
@@ -46,23 +33,6 @@ export function* writesIn(script: string): Generator<string> {
     if (isWrite(sql)) yield sql;
     from += sql.length;
   }
-}
-
-/** What one SQL string needs within a transaction. Savepoints and scripts exist only on the writer. */
-export function accessOf(sql: string): TransactionRequest["access"] {
-  if (isScript(sql)) return "write";
-  const word = firstKeyword(sql);
-  if (["SELECT", "VALUES", "EXPLAIN", ""].includes(word)) return "read";
-  // Only the writer can keep this pragma until the commit.
-  if (word === "PRAGMA" && defersForeignKeys(sql)) return "write";
-  return word === "WITH" || word === "PRAGMA" ? "either" : "write";
-}
-
-function defersForeignKeys(pragma: string): boolean {
-  // The name is at most the fourth token, as in `PRAGMA main.name`.
-  return firstTokens(pragma, 4).some(({ text }) =>
-    unquote(text).toLowerCase() === "defer_foreign_keys"
-  );
 }
 
 /** Whether `sql` may commit a transaction, or end it so that later statements commit. */
@@ -85,30 +55,6 @@ export function transactionControlOf(
   // All that may follow is a mode, and TRANSACTION with a name.
   const rest = options[0] === "TRANSACTION" ? options : options.slice(1);
   return rest.length === 0 || rest[0] === "TRANSACTION" && rest.length <= 2 ? kind : undefined;
-}
-
-/**
- * Whether the pipeline is all of its stream, and only begins a transaction. Its client, such as
- * `execute("BEGIN")` of @libsql/client, sends each statement on a stream of its own.
- */
-export function beginsAndCloses({ baton, requests }: Pipeline): boolean {
-  if (baton !== undefined || !Array.isArray(requests) || requests.length > 3) return false;
-  const [{ type, stmt, batch }, ...rest] = [requests[0], ...requests.slice(1)].map(Object);
-  const isOnlyClosed = rest.pop()?.type === "close" &&
-    rest.every((each) => each.type === "get_autocommit");
-  if (!isOnlyClosed) return false;
-  if (type === "execute") return leavesOpen([stmt]);
-  const { steps } = Object(batch);
-  return type === "batch" && Array.isArray(steps) && steps.length === 1 &&
-    leavesOpen([Object(steps[0]).stmt]);
-}
-
-/** Whether the statements end within a transaction if all of them run. They are not validated yet. */
-export function leavesOpen(stmts: readonly unknown[]): boolean {
-  return stmts.reduce<Scope>((scope, stmt) => {
-    const { sql } = Object(stmt);
-    return typeof sql === "string" ? scopeAfter(scope, controlOf(sql)) : scope;
-  }, undefined) !== undefined;
 }
 
 /** Whether `sql`, run outside a transaction, leaves one open. */

@@ -1,9 +1,14 @@
 /** Executes the requests of a Hrana stream. */
-import type { OperatingError } from "../../../base/errors/errors.ts";
-import type { Eventual } from "../../../base/async/when_known.ts";
-import type { ConnectionState } from "../../../command/connection_state.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { isWrite } from "../../../base/sql_text/access.ts";
+import { type ConnectionState, SWITCH } from "../../../command/connection_state.ts";
 import { errorOutsideTransaction } from "../../../command/parsing/open_transaction.ts";
 import { mapInSlices } from "../../../base/os/deno_time_slices.ts";
+import type {
+  ResumeOptions,
+  Transaction,
+  TransactionCheckpoint,
+} from "../../../node/ports/transaction.ts";
 import type {
   CursorEntry,
   Failure,
@@ -20,8 +25,8 @@ import {
   trailingQueriesAt,
 } from "./batch.ts";
 import type { Caller } from "./caller.ts";
-import { type ConnectionOptions, HranaConnection } from "./connection.ts";
-import { beginModeOf, isWrite, nextPartLength, transactionControlOf } from "./control.ts";
+import { type ConnectionOptions, HranaConnection, interruptOnDisconnect } from "./connection.ts";
+import { beginModeOf, mayEndTransaction, nextPartLength, transactionControlOf } from "./control.ts";
 import { type Cursor, type CursorStep, entriesOf } from "./cursor.ts";
 import {
   mayHaveCommitted,
@@ -34,26 +39,16 @@ import {
 import {
   type LostTransaction,
   protocolError,
-  readRequest,
-  readStmt,
   type Step,
   type Stmt,
   type StreamRequest,
 } from "../protocol/request.ts";
 import { exitOf, nextLostPart, savepointIn } from "./lost_transaction.ts";
 import { validateStatement } from "./statement_validation.ts";
-import { HranaTransaction } from "./transaction.ts";
-import type { Lookup } from "../../../node/ports/clients.ts";
-import { earlierCommit } from "./decisions.ts";
-import { Journal, type JournalItem } from "./journal.ts";
 import { commitOutcome, DONE } from "./outcomes.ts";
 import { StoredSql } from "./stored_sql.ts";
-import {
-  RepeatedCommit,
-  type TransactionCheckpoint,
-  transactionIdOf,
-  TransactionRecord,
-} from "./transaction_record.ts";
+
+const CLOSED = new OperatingError("conflict", "its stream was closed");
 
 /** How many statements of a transaction go to the writer at once. */
 const TOGETHER_MAX = 64;
@@ -70,9 +65,10 @@ const TOO_MANY_STREAMS = failed(
 /** A stream between two requests, as its baton has it (F7). */
 export interface StreamCheckpoint {
   readonly connection: ConnectionState;
-  /** Undefined if it is too large. */
-  readonly journal: string | undefined;
-  readonly transaction: TransactionCheckpoint | undefined;
+  /** @see StoredSql.encode */
+  readonly texts: string | undefined;
+  /** `begin` is the statement that has begun it. */
+  readonly transaction: TransactionCheckpoint & { readonly begin: string } | undefined;
   /** Whether its client has yet to end a transaction that is rolled back. */
   readonly isRolledBack: boolean;
 }
@@ -93,10 +89,10 @@ export class HranaStream {
   readonly stored = new StoredSql();
   readonly #options: ConnectionOptions;
   readonly #connection: HranaConnection;
-  #transaction: HranaTransaction | undefined;
-  #used: HranaTransaction[] = [];
-  /** Stands for the transaction while it is set. */
-  #committed: RepeatedCommit | undefined;
+  /** The latest transaction, and the statement that has begun it. */
+  #latest: Transaction | undefined;
+  #beginSql = "";
+  #isReadOnly = false;
   /** While it is set, no transaction is open, and writes fail. */
   #lost: LostTransaction | undefined;
   #isClosed = false;
@@ -107,20 +103,33 @@ export class HranaStream {
     this.#connection = new HranaConnection(options, state);
   }
 
-  /** Closes the stream and rolls back its transaction. Idempotent. */
+  /** Closes the stream and rolls back its transaction on this node, without its client. Idempotent. */
   close(): void {
     this.#isClosed = true;
-    this.#transaction?.rollback();
+    this.abortTransaction(CLOSED);
   }
 
-  /** Rolls back its transaction, if any, whose next statement then fails with `cause`. */
+  /** Like `close`, for a client that will hear of it. @throws as `Transaction.rollback` */
+  async leave(caller: Caller): Promise<void> {
+    this.#isClosed = true;
+    await this.#transaction?.rollback(caller);
+  }
+
+  /** @see Transaction.abort */
   abortTransaction(cause: OperatingError): void {
-    if (this.isInTransaction) this.#transaction?.abort(cause);
+    this.#connection.paged = undefined;
+    this.#transaction?.abort(cause);
   }
 
-  /** @see HranaTransaction.interrupt */
+  /** @see Transaction.interrupt */
   interrupt(cause: OperatingError): void {
-    if (this.isInTransaction) this.#transaction?.interrupt(cause);
+    this.#connection.paged = undefined;
+    this.#transaction?.interrupt(cause);
+  }
+
+  /** The open one. */
+  get #transaction(): Transaction | undefined {
+    return this.#latest?.isOpen ? this.#latest : undefined;
   }
 
   /** @see Transaction.keepsLock */
@@ -147,7 +156,9 @@ export class HranaStream {
 
   /** The size of the result that it holds for `next_page`. */
   get pagedBytes(): number {
-    return this.#transaction?.pagedBytes ?? 0;
+    const records = this.#connection.paged?.rest.rowRecords;
+    // All pages stay in memory until the last.
+    return records === undefined ? 0 : records.byteOffset + records.length;
   }
 
   /** Whether `connection` is all its state. */
@@ -160,7 +171,7 @@ export class HranaStream {
   }
 
   get isInTransaction(): boolean {
-    return this.#transaction?.isOpen === true || this.#committed !== undefined;
+    return this.#transaction !== undefined;
   }
 
   /** Whether its client has begun a transaction and not ended it, even if that is rolled back. */
@@ -168,72 +179,44 @@ export class HranaStream {
     return this.isInTransaction || this.#lost !== undefined;
   }
 
-  /** Call between two requests. @returns what lets another node continue the stream. */
-  checkpoint(): StreamCheckpoint {
-    const open = this.isInTransaction ? this.#transaction : undefined;
-    const transaction = open?.checkpoint();
-    this.#used = open === undefined ? [] : [open];
-    const journal = transaction && open?.record.journal || this.#newJournal();
-    const isRolledBack = this.isUnfinished && transaction === undefined;
-    return { connection: this.connection, journal: journal.text, transaction, isRolledBack };
+  /** @returns what lets another node continue the stream. @see Transaction.checkpoint */
+  async checkpoint(
+    caller: Caller,
+    request: { readonly hasBranched: boolean },
+  ): Promise<StreamCheckpoint> {
+    const open = await this.#transaction?.checkpoint(caller, request);
+    return {
+      connection: this.connection,
+      texts: this.stored.encode(this.#options.bodyBytesMax),
+      transaction: open && { ...open, begin: this.#beginSql },
+      isRolledBack: this.isUnfinished && open === undefined,
+    };
   }
 
-  /** The transactions that have been open since the last checkpoint. */
-  get used(): readonly HranaTransaction[] {
-    return this.#used;
-  }
-
-  /**
-   * Runs the journal of an interrupted transaction on a new stream.
-   * @returns whether that has given the same results. @throws as `handle`
-   */
-  async replay(
-    items: readonly JournalItem[],
-    { checkpoint, caller }: { readonly checkpoint: TransactionCheckpoint; readonly caller: Caller },
-  ): Promise<boolean> {
-    for (const item of items) {
-      if (item.type !== "execute") {
-        await this.handle(item, caller);
-      } else if (this.#transaction === undefined) {
-        const control = transactionControlOf(item.stmt.sql);
-        if (control !== "begin" && control !== "savepoint") return false;
-        await this.#begin(item.stmt, control, { caller, checkpoint });
-      } else if (this.isInTransaction) {
-        await this.#statement(item.stmt, caller);
-      }
-      caller.releaseSpace();
-    }
-    return this.#transaction?.onReplayed(checkpoint) === true;
-  }
-
-  /** Makes the statements up to the next commit get the results of an earlier attempt. */
-  repeatCommit(found: Lookup): void {
-    this.#committed = new RepeatedCommit(found, this.connection);
-  }
-
-  get repeatsCommit(): boolean {
-    return this.#committed !== undefined;
-  }
-
-  /** Validates the next request. @throws {OperatingError} `bad_request` */
-  read(value: unknown): Eventual<StreamRequest> {
-    if (this.#isClosed) throw protocolError("The stream was closed");
-    return readRequest(value, this.stored.texts);
+  /** Gives a new stream the transaction of a baton. @throws as `Transaction.resume` */
+  resume(
+    checkpoint: NonNullable<StreamCheckpoint["transaction"]>,
+    caller: Caller,
+    options: ResumeOptions,
+  ): Promise<void> {
+    return this.#newTransaction(checkpoint.begin, caller).resume(caller, checkpoint, options);
   }
 
   /** Runs one request. @throws {OperatingError} after which the caller must close the stream. */
   async handle(request: StreamRequest, caller: Caller): Promise<StreamResult> {
     const kind = request.type;
+    if (this.#isClosed) throw protocolError("The stream was closed");
     caller.stepAt = 0;
     switch (kind) {
+      case "invalid":
+        throw request.error;
       case "execute": {
         const result = validateStatement(request.stmt) ??
           await this.#statement(request.stmt, caller);
         return result.kind === "error" ? result : { kind, result };
       }
       case "next_page": {
-        const result = this.#transaction?.nextPage(caller);
-        if (result === undefined) throw protocolError("No result has another page");
+        const result = await this.#nextPage(caller);
         return result.kind === "error" ? result : { kind: "execute", result };
       }
       case "batch":
@@ -252,19 +235,19 @@ export class HranaStream {
         return this.#store(request) ?? { kind };
       case "close_sql":
         this.stored.delete(request.sqlId);
-        this.#record(request);
         return { kind };
       case "get_autocommit":
         return { kind, isAutocommit: !this.isInTransaction };
       case "close":
-        this.close();
+        await this.leave(caller);
         return { kind };
       case "describe": {
         const refusal = this.#refusal(caller);
         if (refusal !== undefined) return refusal;
         const transaction = this.#transaction;
-        const hasOwnSchema = transaction?.isOpen === true && transaction.isWriting;
-        return await (hasOwnSchema ? transaction : this.#connection).describe(request.sql, caller);
+        return await (transaction?.isWriting
+          ? this.#connection.describeIn(transaction, request.sql, caller)
+          : this.#connection.describe(request.sql, caller));
       }
     }
   }
@@ -274,14 +257,13 @@ export class HranaStream {
    * @returns the results of one or more. @throws as `handle`
    */
   handleTogether(
-    requests: readonly unknown[],
+    requests: readonly StreamRequest[],
     at: number,
     caller: Caller,
   ): Promise<readonly StreamResult[]> | undefined {
     const outcomes = this.#runTogether(caller, (offset) => {
-      if (Object(requests[at + Math.max(offset, 1)]).type !== "execute") return undefined;
-      const { type, stmt } = Object(requests[at + offset]);
-      return type === "execute" ? readStmt(stmt, this.stored.texts) : undefined;
+      const request = requests[at + offset];
+      return request?.type === "execute" ? request.stmt : undefined;
     });
     return outcomes?.then((all) =>
       all.map((result) => result.kind === "ok" ? { kind: "execute", result } : result)
@@ -293,7 +275,8 @@ export class HranaStream {
     caller: Caller,
     stmtAt: (offset: number) => Stmt | undefined,
   ): Promise<readonly Outcome[]> | undefined {
-    if (this.#transaction?.isOpen !== true || !this.#transaction.isWriting) return undefined;
+    const transaction = this.#transaction;
+    if (transaction?.isWriting !== true || stmtAt(1) === undefined) return undefined;
     const stmts: Stmt[] = [];
     for (
       let stmt = stmtAt(0);
@@ -303,7 +286,7 @@ export class HranaStream {
       if (!isPlainStatement(stmt) || stmt.paged) break;
       stmts.push(stmt);
     }
-    return stmts.length > 1 ? this.#transaction.runAll(stmts, caller) : undefined;
+    return stmts.length > 1 ? this.#runIn(transaction, stmts, caller) : undefined;
   }
 
   /**
@@ -331,20 +314,23 @@ export class HranaStream {
     }
   }
 
-  #store(request: JournalItem & { readonly type: "store_sql" }): Failure | undefined {
+  #store(request: StreamRequest & { readonly type: "store_sql" }): Failure | undefined {
     const refusal = this.stored.refusal(request.sqlId, request.sql);
     if (refusal !== undefined || !this.mayKeepState) return refusal ?? TOO_MANY_STREAMS;
     this.stored.add(request.sqlId, request.sql);
-    this.#record(request);
     return undefined;
   }
 
-  #record(item: JournalItem): void {
-    if (this.#transaction?.isOpen === true) this.#transaction.record.journal.add(item);
-  }
-
-  #newJournal(): Journal {
-    return new Journal(this.stored.texts, this.#options.bodyBytesMax);
+  async #nextPage(caller: Caller): Promise<Outcome> {
+    const transaction = this.#transaction;
+    const page = transaction && this.#connection.nextPage(transaction, caller);
+    if (page !== undefined) return page;
+    // If the rows were dropped with the transaction, any statement tells why.
+    const [outcome] = transaction
+      ? await this.#runIn(transaction, [{ sql: "SELECT 1" }], caller)
+      : [];
+    if (outcome?.kind === "error") return outcome;
+    throw protocolError("No result has another page");
   }
 
   /** Runs a script, which may be empty, up to its first error. */
@@ -371,37 +357,48 @@ export class HranaStream {
       if (exit !== "begin") return exit === "rollback" ? DONE : NO_TRANSACTION;
     }
     const control = transactionControlOf(stmt.sql);
-    if (this.#committed !== undefined) {
-      return control === "begin" ? NESTED : this.#nextRepeated(this.#committed, stmt, caller);
-    }
     if (control === "begin" && caller.isBeforeHrana3 && this.#transaction?.hasFailed === true) {
-      this.#transaction.rollback();
+      await this.#transaction.rollback(caller);
     }
-    const transaction = this.isInTransaction ? this.#transaction : undefined;
+    const transaction = this.#transaction;
     if (transaction === undefined) {
       if (control === "commit") return NO_TRANSACTION;
       if (control === "begin" || control === "savepoint") {
-        return await this.#begin(stmt, control, { caller });
+        return await this.#begin(stmt, caller);
       }
-      const error = control !== "rollback" || this.isNew
-        ? errorOutsideTransaction(stmt.sql)
-        : undefined;
-      if (error !== undefined) return failed(`SQLite error: ${error}`, "SQLITE_UNKNOWN");
-      return (await this.#connection.run([stmt], { caller, sink }))[0] ?? NO_STATEMENT;
+      const error = control !== "rollback" || this.isNew ? outsideError(stmt) : undefined;
+      return error ?? (await this.#connection.run([stmt], { caller, sink }))[0] ?? NO_STATEMENT;
     }
     if (control === "begin") return NESTED;
-    if (control === "commit") return await transaction.commit(stmt, caller);
-    if (control !== "rollback") return await transaction.run(stmt, caller);
-    transaction.rollback();
-    return DONE;
+    if (control === "rollback") {
+      const { state } = this.#connection;
+      this.#connection.paged = undefined;
+      this.#connection.state = { ...state, switches: state.switches & ~SWITCH.defer_foreign_keys };
+      return await transaction.rollback(caller) ? DONE : outsideError(stmt) ?? DONE;
+    }
+    const [outcome = NO_STATEMENT] = await this.#runIn(transaction, [stmt], caller);
+    // As in SQLite, a commit that violates a deferred foreign key leaves the transaction open.
+    const hasCommitted = control === "commit" && outcome.kind === "ok";
+    return hasCommitted ? commitOutcome(stmt, transaction.commitIndex) : outcome;
   }
 
-  #nextRepeated(committed: RepeatedCommit, stmt: Stmt, caller: Caller): Outcome {
-    const outcome = committed.next(stmt, caller);
-    if (outcome !== undefined) return outcome;
-    this.#committed = undefined;
-    this.#connection.state = committed.connection;
-    return commitOutcome(stmt, committed.index);
+  async #runIn(
+    transaction: Transaction,
+    stmts: readonly Stmt[],
+    caller: Caller,
+  ): Promise<readonly Outcome[]> {
+    const isCommit = transactionControlOf(stmts[0]?.sql ?? "") === "commit";
+    const mayWrite = caller.mayWrite && !this.#isReadOnly;
+    const outcomes = await this.#connection.runIn(transaction, stmts, {
+      caller,
+      mayWrite,
+      isCommit,
+    });
+    // SQLite has rolled it back because of an error.
+    if (!transaction.isOpen && !stmts.some(({ sql }) => mayEndTransaction(sql))) {
+      this.#onLost(caller, { savepoint: savepointIn(this.#beginSql) });
+    }
+    return outcomes;
   }
 
   /** Runs a statement that its client has meant for a lost transaction. */
@@ -424,53 +421,46 @@ export class HranaStream {
     return refusal && { kind: "error", error: requestError(refusal) };
   }
 
-  /** @param checkpoint is set for a replay. */
-  async #begin(
-    stmt: Stmt,
-    control: "begin" | "savepoint",
-    { caller, checkpoint }: {
-      readonly caller: Caller;
-      readonly checkpoint?: TransactionCheckpoint;
-    },
-  ): Promise<Outcome> {
+  /** @param stmt is BEGIN or SAVEPOINT. */
+  async #begin(stmt: Stmt, caller: Caller): Promise<Outcome> {
     this.isNew = false;
     if (this.abandonment !== undefined) throw this.abandonment;
     if (!this.mayKeepState) return TOO_MANY_STREAMS;
-    const refusal = this.#refusal(caller);
+    const refusal = caller.doubt ?? this.#refusal(caller);
     if (refusal !== undefined) return refusal;
-    const beginsItself = control === "savepoint";
-    const mode = beginsItself ? "EXCLUSIVE" : beginModeOf(stmt.sql);
+    const mode = modeOf(stmt.sql);
     if ((mode === "IMMEDIATE" || mode === "EXCLUSIVE") && !caller.mayWrite) return NOT_PERMITTED;
-    const mayWrite = caller.mayWrite && mode !== "READONLY";
-    const id = checkpoint ?? transactionIdOf(caller);
-    const mayBeRepeat = mayWrite && checkpoint === undefined && caller.attempt?.isFirst !== true;
-    if (mayBeRepeat && caller.mayCommit()) {
-      const found = await earlierCommit(id, { host: this.#options.host, caller });
-      if (found !== undefined) {
-        this.repeatCommit(found);
-        return beginsItself ? await this.#statement(stmt, caller) : DONE;
-      }
+    const transaction = this.#newTransaction(stmt.sql, caller);
+    try {
+      await transaction.begin(caller, caller.position);
+    } catch (error) {
+      return this.#connection.failureIn(transaction, error);
     }
-    const record = new TransactionRecord(id, {
-      start: this.connection,
+    return savepointIn(stmt.sql) === undefined ? DONE : await this.#statement(stmt, caller);
+  }
+
+  #newTransaction(beginSql: string, caller: Caller): Transaction {
+    const { host, entropy, bodyBytesMax, isConcurrentByDefault, onLockExpired } = this.#options;
+    const mode = modeOf(beginSql);
+    const mayWrite = caller.mayWrite && mode !== "READONLY";
+    [this.#beginSql, this.#isReadOnly] = [beginSql, mode === "READONLY"];
+    this.#latest = host.newTransaction({
+      database: caller.database?.id,
+      credentials: caller.credentials,
+      address: caller.address,
       mayWrite,
-      journal: this.#newJournal(),
+      beginsWriting: mayWrite && mode !== undefined,
+      isConcurrent: mayWrite &&
+        (mode === "CONCURRENT" || mode !== "EXCLUSIVE" && isConcurrentByDefault === true),
+      isLocalRead: !mayWrite && caller.level === "default",
+      beginsItself: savepointIn(beginSql) !== undefined,
+      lockWaitMs: this.lockWaitMs,
+      sizeBytesMax: bodyBytesMax,
+      entropy,
+      onLockExpired: (expiry) => onLockExpired?.(expiry, caller),
     });
-    if (!beginsItself) record.journal.add({ type: "execute", stmt });
-    const transaction = this.#transaction = new HranaTransaction(this.#options, {
-      mode,
-      beginsItself,
-      caller,
-      record,
-      checkpoint,
-      connection: this.#connection,
-      onLost: (latest) => this.#onLost(latest, { savepoint: savepointIn(stmt.sql) }),
-    });
-    this.#used.push(transaction);
-    const failure = mayWrite && mode !== undefined
-      ? await transaction.beginWriting(caller)
-      : undefined;
-    return failure ?? (beginsItself ? await transaction.run(stmt, caller) : DONE);
+    interruptOnDisconnect(this.#latest, caller);
+    return this.#latest;
   }
 
   async #batch(steps: readonly Step[], caller: Caller): Promise<readonly StepOutcome[]> {
@@ -535,4 +525,15 @@ export class HranaStream {
 
 function failed(message: string, code: string): Failure {
   return { kind: "error", error: { message, code } };
+}
+
+/** A savepoint that begins a transaction takes the write lock. */
+function modeOf(beginSql: string): ReturnType<typeof beginModeOf> {
+  return savepointIn(beginSql) === undefined ? beginModeOf(beginSql) : "EXCLUSIVE";
+}
+
+/** SQLite's error for a statement that needs a transaction. */
+function outsideError({ sql }: Stmt): Failure | undefined {
+  const error = errorOutsideTransaction(sql);
+  return error === undefined ? undefined : failed(`SQLite error: ${error}`, "SQLITE_UNKNOWN");
 }

@@ -58,6 +58,7 @@ export class AccessGuard {
       query: (request) => this.run(request, () => port.query(request)),
       request: (request) => this.run(request, () => port.request(request)),
       cancel: (id) => port.cancel(id),
+      lookUp: (id, client) => port.lookUp(id, client),
     };
   }
 

@@ -21,6 +21,7 @@ import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import type { ClientRequest, Endpoint, Exchange, Routes } from "../shared/exchange.ts";
 import { goString } from "../response/go_json.ts";
+import type { SlowUploads } from "../request/slow_uploads.ts";
 import { writeKey } from "../request/idempotency_key.ts";
 import {
   DISCONNECT_WATCH_DELAY_MS,
@@ -37,6 +38,7 @@ export class DataEndpoints {
   readonly #clock: Clock;
   readonly #dataResponses: DataResponses;
   readonly #bodies: BodyReader;
+  readonly #slowUploads: SlowUploads;
   readonly #counters: Counters;
   readonly #disconnects: DelayedCalls;
   readonly #nextId: () => number;
@@ -46,6 +48,7 @@ export class DataEndpoints {
     readonly clock: Clock;
     readonly dataResponses: DataResponses;
     readonly bodies: BodyReader;
+    readonly slowUploads: SlowUploads;
     readonly counters: Counters;
     /** Generates the ids by which database requests can be canceled. */
     readonly nextId: () => number;
@@ -56,6 +59,7 @@ export class DataEndpoints {
     this.#clock = clock;
     this.#dataResponses = options.dataResponses;
     this.#bodies = options.bodies;
+    this.#slowUploads = options.slowUploads;
     this.#counters = options.counters;
     this.#disconnects = new DelayedCalls({ clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
   }
@@ -65,7 +69,10 @@ export class DataEndpoints {
     const { options, request } = exchange;
     this.#counters.add("executions");
     const idempotency = writeKey(request);
-    const body = await readStatements(this.#bodies, request);
+    const reading = readStatements(this.#bodies, request);
+    const requestId = idempotency?.requestId &&
+      await this.#slowUploads.follow(exchange, idempotency.requestId, reading);
+    const body = await reading;
     try {
       const statements = statementsBody(request, body.text);
       const work = { body: statements, level: undefined };
@@ -84,7 +91,7 @@ export class DataEndpoints {
         database: exchange.database?.id,
         idempotencyKey: idempotency?.idempotencyKey,
         idempotencyUser: idempotency?.idempotencyUser,
-        requestId: idempotency?.requestId,
+        requestId,
       });
       return this.#dataResponses.respond(exchange, result);
     } catch (error) {
@@ -177,11 +184,14 @@ export class DataEndpoints {
     const { request, options } = exchange;
     // Validate the key first, so that the client need not send the body of a rejected request.
     const idempotency = endpoint === "request" ? writeKey(request) : undefined;
-    const read = request.method === "GET"
-      ? { text: options.q ?? "", sizeBytes: 0 }
+    const reading = request.method === "GET"
+      ? undefined
       : endpoint === "query"
-      ? await readStatements(this.#bodies, request)
-      : await this.#bodies.read(request);
+      ? readStatements(this.#bodies, request)
+      : this.#bodies.read(request);
+    const requestId = idempotency?.requestId &&
+      await this.#slowUploads.follow(exchange, idempotency.requestId, reading);
+    const read = reading ? await reading : { text: options.q ?? "", sizeBytes: 0 };
     const id = this.#nextId();
     const onDisconnect = (): void => this.#database.cancel(id);
     const watch = new DisconnectWatch({ delays: this.#disconnects, exchange, onDisconnect });
@@ -191,6 +201,7 @@ export class DataEndpoints {
         : {
           ...this.#queryRequest(exchange, id, jsonBody(read.text)),
           ...idempotency,
+          ...requestId && { requestId },
           format: options.format,
           linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
         };

@@ -20,15 +20,16 @@ import { JSON_TYPE, type Responses, TEXT_TYPE } from "../response/responses.ts";
 import type { UnreadResponses } from "../response/result_stream.ts";
 import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
-import { leavesOpen } from "../../hrana/stream/control.ts";
+import { leavesOpen } from "../../hrana/stream/request_effects.ts";
 import { Caller, hranaLevel } from "../../hrana/stream/caller.ts";
 import { cursorPipeline } from "../../hrana/stream/cursor.ts";
 import { cursorBody } from "../response/cursor_body.ts";
 import { catchProtocolError, isClientError, LEFT_OPEN } from "../../hrana/protocol/errors.ts";
 import { FirstApiRequest } from "../../hrana/protocol/first_api.ts";
 import type { Pipelines } from "../../hrana/routing/pipelines.ts";
-import { parseJson, readPipeline } from "../../hrana/protocol/request.ts";
+import { parseJson, readPipeline, readRequests } from "../../hrana/protocol/request.ts";
 import { attemptOf } from "../request/idempotency_key.ts";
+import type { SlowUploads } from "../request/slow_uploads.ts";
 
 /** Clients show an error's body only if the content type is exactly this, without a charset. */
 const BARE_JSON_TYPE = "application/json";
@@ -43,6 +44,7 @@ export interface HranaEndpointOptions {
   readonly responses: Responses;
   readonly unread: UnreadResponses;
   readonly bodies: BodyReader;
+  readonly slowUploads: SlowUploads;
   /** Undefined if authentication is off. */
   readonly users: Users | undefined;
 }
@@ -83,8 +85,8 @@ export class HranaEndpoint {
     const { responses } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const { stmt, batch } = await parseJson(decodeBody(body), "body");
-      const { steps } = Object(batch);
-      const result = Array.isArray(steps) && leavesOpen(steps.map((step) => Object(step).stmt))
+      const requests = type === "batch" ? await readRequests({ requests: [{ type, batch }] }) : [];
+      const result = requests.some(leavesOpen)
         ? LEFT_OPEN
         : await this.#runAlone({ type, stmt, batch }, caller);
       if (result.kind !== "error") {
@@ -202,10 +204,10 @@ export class HranaEndpoint {
       address: client?.remoteAddr.hostname,
       attempt: attemptOf(request),
     });
-    const read = await (encoding === "JSON"
-      ? bodies.read(request)
-      // With a callback for its chunks, the body stays bytes.
-      : bodies.readBytes(request));
+    // With a callback for its chunks, a Protobuf body stays bytes.
+    const reading = encoding === "JSON" ? bodies.read(request) : bodies.readBytes(request);
+    caller.attempt &&= await this.#options.slowUploads.follow(exchange, caller.attempt, reading);
+    const read = await reading;
     const onDisconnect = (): void => caller.disconnect();
     const watch = new DisconnectWatch({ delays: this.#disconnects, exchange, onDisconnect });
     try {

@@ -1,6 +1,9 @@
 /**
  * A fake database for the tests of src/api/http. Records calls and returns what the test configures.
  */
+import type { TransactionRequest } from "../../../command/request.ts";
+import { VerdictError } from "../../../command/verdict.ts";
+import type { ResumeOptions } from "../../../node/ports/transaction.ts";
 import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
 import type {
   Backup,
@@ -42,25 +45,31 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     hasLocalReads: false,
     readsLocally: () => Promise.resolve(false),
     healing: () => undefined,
-    begin: () => {
-      const fail = (): Promise<never> => Promise.reject(new OperatingError("conflict", "fake"));
-      return {
-        isOpen: true,
-        isWriting: false,
-        keepsLock: false,
-        beginWriting: fail,
-        run: fail,
-        rollback: () => {},
-        basis: undefined,
-        onReplayed: () => {},
-        reserveLock: () => {},
+    leadingTerm: 1,
+    newTransaction: () => {
+      const transaction = {
+        ...{ isOpen: true, hasFailed: false, isWriting: false, keepsLock: false, commitIndex: 0 },
+        begin: () => Promise.resolve(),
+        resume: (_: unknown, __: unknown, { loss }: ResumeOptions) =>
+          Promise.reject(new VerdictError("rolled_back", loss ?? "fake")),
+        run: (_: unknown, { isCommit }: TransactionRequest) => {
+          transaction.isOpen = isCommit !== true;
+          return Promise.reject(new OperatingError("conflict", "fake"));
+        },
+        rollback: () => Promise.resolve(!(transaction.isOpen = false)),
+        abort: () => {},
+        interrupt: () => {},
+        checkpoint: () =>
+          Promise.resolve({
+            ...{ id: "id", sinceMs: 1, journal: "", digest: "", basis: undefined },
+            ...{ hadLock: false, mayWrite: true, hasWritten: false },
+          }),
       };
+      return transaction;
     },
     callNode: () => Promise.reject(notLeader()),
     callLeader: () => Promise.resolve(undefined),
     revoke: () => Promise.resolve(),
-    lookUp: ({ note }) =>
-      Promise.resolve({ kind: note === undefined ? "none" : "failed", text: note ?? "", index: 1 }),
     relayLeases: {
       grant: () => () => {},
       isSilent: () => false,
@@ -69,6 +78,8 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     },
     onCall: () => {},
   };
+  readonly lookUp: DatabasePort["lookUp"] = ({ note }) =>
+    Promise.resolve({ kind: note === undefined ? "none" : "failed", text: note ?? "", index: 1 });
   leaderKnown = true;
   /** The leader's API URL, if another node is the leader. */
   leaderUrl: string | undefined;

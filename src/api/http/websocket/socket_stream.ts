@@ -11,8 +11,8 @@ import { Caller, type CallerOptions } from "../../hrana/stream/caller.ts";
 import type { Cursor } from "../../hrana/stream/cursor.ts";
 import { type HranaError, protocolErrorOf, requestError } from "../../hrana/protocol/errors.ts";
 import type { Pipelines } from "../../hrana/routing/pipelines.ts";
-import { rollsBackFirst } from "../../hrana/routing/request_effects.ts";
-import type { Pipeline } from "../../hrana/protocol/request.ts";
+import { rollsBackFirst } from "../../hrana/stream/request_effects.ts";
+import { type Pipeline, readRequests } from "../../hrana/protocol/request.ts";
 
 /** After these errors, the stream's transaction may turn out to be rolled back. */
 const LOST_CODES = ["SQLITE_BUSY", "STREAM_EXPIRED", "STREAM_UNREACHABLE"];
@@ -103,7 +103,9 @@ export class SocketStream {
   ): Promise<StreamResult> {
     const earlier = this.#failure;
     if (
-      earlier !== undefined && !(LOST_CODES.includes(earlier.code) && rollsBackFirst([request]))
+      earlier !== undefined &&
+      !(LOST_CODES.includes(earlier.code) &&
+        rollsBackFirst(await readRequests({ requests: [request] })))
     ) {
       return failure(earlier);
     }

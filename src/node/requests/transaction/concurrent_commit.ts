@@ -10,7 +10,7 @@ import type { MemberWrites } from "../../member/write/member_writes.ts";
 import type { TurnMember } from "../../member/lock/commit_turns.ts";
 import type { DatabaseLock } from "../../member/lock/database_locks.ts";
 import type { LockTicket } from "../../member/lock/write_lock.ts";
-import type { WriteTransaction } from "./write_transaction.ts";
+import type { WriterSteps } from "./writer_steps.ts";
 
 /** An entry that fails has no effect, so another can follow it. */
 const ENTRIES_MAX = 3;
@@ -21,7 +21,7 @@ const IN_TURN = { release: (): void => {} };
 export interface ConcurrentCommitOptions {
   readonly writes: Pick<MemberWrites, "commit">;
   readonly shared: DatabaseLock;
-  readonly transaction: WriteTransaction;
+  readonly transaction: WriterSteps;
   readonly entry: Uint8Array;
   /** Throws unless this node still leads in the transaction's term. */
   readonly assertLeading: () => void;

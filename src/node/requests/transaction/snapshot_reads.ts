@@ -1,6 +1,7 @@
 /**
  * The queries of an interactive transaction (F2) before its first write. They run on a snapshot, and
- * are remembered with a hash of their results, so that the writer can check them.
+ * are remembered with a hash of their results, so that the writer can check them. Until the next write,
+ * the database equals the snapshot, and a short query runs on this thread.
  */
 import { assert } from "../../../base/errors/assert.ts";
 import { entryChainText, nextEntryChain } from "../../../base/checksums/entry_chain.ts";
@@ -13,13 +14,28 @@ import {
   RECORDS_FORMAT,
   type Results,
 } from "../../../command/hrana/result_records.ts";
-import { FORMAT, type ResultFormat, type TransactionRequest } from "../../../command/request.ts";
-import type { ReadSnapshot } from "../../ports/queries.ts";
-import { sizeOf } from "./write_transaction.ts";
+import { OWN_READ } from "../../../command/hrana/own_statements.ts";
+import {
+  FORMAT,
+  type RequestClient,
+  type ResultFormat,
+  type TransactionRequest,
+} from "../../../command/request.ts";
+import type {
+  QueryOutcome,
+  ReadersPort,
+  ReadSnapshot,
+  SnapshotQuery,
+} from "../../ports/queries.ts";
+import { sizeOf } from "./writer_steps.ts";
 
 const REMEMBERED_BYTES_MAX = 1024 * 1024;
 const LINE_BREAK = 0x0a;
 const UTF8 = new TextEncoder();
+
+interface Source extends Pick<RequestClient, "database"> {
+  readonly readers: Pick<ReadersPort, "queryShort">;
+}
 
 export class SnapshotReads {
   /** The entry as of which the snapshot was taken; undefined before the first query. */
@@ -28,19 +44,25 @@ export class SnapshotReads {
   queries: { readonly statement: Statement; readonly hash: string }[] | undefined = [];
   readonly #snapshot: ReadSnapshot;
   #sizeBytes = 0;
+  /** False once a write has come after the snapshot. */
+  #isLatest = true;
+  readonly #source: Source;
 
-  constructor(snapshot: ReadSnapshot) {
+  constructor(snapshot: ReadSnapshot, source: Source) {
     this.#snapshot = snapshot;
+    this.#source = source;
   }
 
   /** @returns undefined if the request turns out to write. */
-  async run(request: TransactionRequest): Promise<Results | undefined> {
-    const { body, access, describes } = request;
-    const answer = await this.#snapshot.query({
-      body,
-      format: formatOf(request),
-      isUnified: access === "either",
-    });
+  async run(
+    request: TransactionRequest,
+    { mayWrite }: { readonly mayWrite: boolean },
+  ): Promise<Results | undefined> {
+    const { body, describes } = request;
+    const query = { body, format: formatOf(request), isUnified: mayWrite };
+    const mayBeShort = this.index !== undefined && this.#isLatest && !describes;
+    const answer = (mayBeShort ? await this.#queryShort(query) : undefined) ??
+      await this.#snapshot.query(query);
     if (answer.kind === "write") return undefined;
     assert(typeof answer.results === "string", "SnapshotReads: a streamed result");
     const records = answer.records ?? answer.results;
@@ -59,6 +81,17 @@ export class SnapshotReads {
 
   close(): void {
     this.#snapshot.close();
+  }
+
+  async #queryShort({ body, format, isUnified }: SnapshotQuery): Promise<QueryOutcome | undefined> {
+    const { readers, database } = this.#source;
+    const request = { ...OWN_READ, body, format: format & ~FORMAT.paged, database };
+    const outcome = await readers.queryShort(request, { unified: isUnified });
+    if (outcome === undefined || outcome instanceof Error || outcome.kind === "write") {
+      return undefined;
+    }
+    this.#isLatest = outcome.index === this.index;
+    return this.#isLatest ? outcome : undefined;
   }
 }
 

@@ -5,9 +5,8 @@
 import { assertDefined } from "../../../base/errors/assert.ts";
 import { failureOf, OperatingError } from "../../../base/errors/errors.ts";
 import { nodeId } from "../../../base/names/ids.ts";
-import type { RequestId } from "../../../command/deduplication.ts";
-import type { DatabaseResponse, RequestClient, StreamCall } from "../../../command/request.ts";
-import type { Lookup, StreamsPort, Transaction, TransactionOptions } from "../../ports/clients.ts";
+import type { DatabaseResponse, StreamCall } from "../../../command/request.ts";
+import type { Transaction, TransactionOptions } from "../../ports/transaction.ts";
 import type { Forwarding } from "../forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../../limits.ts";
 import type { Node } from "../../member/node.ts";
@@ -29,8 +28,7 @@ const REVOKE_RETRY_MS = 200;
 type Serve = (call: StreamCall, from: number) => Promise<string>;
 
 export interface StreamHostOptions
-  extends Pick<TransactionHost, "catchUp" | "untilLocalRead" | "activities"> {
-  readonly lookUp: StreamsPort["lookUp"];
+  extends Pick<TransactionHost, "catchUp" | "untilLocalRead" | "activities" | "lookUp"> {
   /** @see StreamsPort.readsLocally */
   readonly readsLocally: (database: number | undefined) => Promise<boolean>;
   /** @throws {OperatingError} `not_ready` during startup. */
@@ -63,8 +61,9 @@ export class StreamHost {
     return this.#options.opened().writes.timeMs;
   }
 
-  lookUp(id: RequestId, client: RequestClient): Promise<Lookup> {
-    return this.#options.lookUp(id, client);
+  get leadingTerm(): number | undefined {
+    const { status, reads } = this.#options.opened();
+    return status.isLeader && reads.mayReadWeakly() ? status.term : undefined;
   }
 
   get hostsTransactions(): boolean {
@@ -99,14 +98,16 @@ export class StreamHost {
     return this.#options.opened().writes.relayLeases;
   }
 
-  begin(options: TransactionOptions): Transaction {
-    const { opened, catchUp, untilLocalRead, activities } = this.#options;
+  newTransaction(options: TransactionOptions): Transaction {
+    const { opened, catchUp, untilLocalRead, activities, lookUp } = this.#options;
     const { status, writes, reads, members, stateMachine } = opened();
     const { clock } = status;
     // A process that rejoins (M4) opens a second node.
     if (this.#host?.status !== status) this.#host = undefined;
     this.#host ??= {
       ...{ status, writes, members, stateMachine, clock, catchUp, untilLocalRead, activities },
+      lookUp,
+      leadingTerm: () => this.leadingTerm,
       contention: new Contention(clock),
       untilWeakRead: () =>
         reads.mayReadWeakly() ? undefined : reads.confirmWeakly(FORWARD_TIMEOUT_MS_DEFAULT),

@@ -89,6 +89,11 @@ export interface ApplyRules {
   readonly hasBothErrors?: true;
   /** Whether an infinite REAL is a string in the results of rqlite's API, instead of 9.0e+999. */
   readonly namesInfinities?: true;
+  /**
+   * Whether a request id (X3) with a future time is refused,
+   * a key can be looked up with all its positions, and one without a time shares the row of that key (X2).
+   */
+  readonly checksIds?: true;
   /** Replaces `SQL_LIMITS.parameterCount`. */
   readonly parameterCount?: number;
   /**
@@ -203,6 +208,7 @@ const VERSION_9: ApplyRules = {
   hasOwnCounters: true,
   hasBothErrors: true,
   namesInfinities: true,
+  checksIds: true,
 };
 
 const RULES: readonly ApplyRules[] = [
@@ -228,8 +234,14 @@ export interface LevelRules {
   readonly addsChecksums: boolean;
   /** Whether a change event with a future time expires in the order of the log, and so keeps no later ones. */
   readonly expiresFutureEvents: boolean;
+  /** Whether a restored file refuses the request ids (X3) from before it. */
+  readonly forgetsRestoredIds: boolean;
 }
 
 export function levelRulesOf(level: number): LevelRules {
-  return { addsChecksums: level >= 7, expiresFutureEvents: level >= 7 };
+  return {
+    addsChecksums: level >= 7,
+    expiresFutureEvents: level >= 7,
+    forgetsRestoredIds: level >= 9,
+  };
 }

@@ -53,7 +53,7 @@ const DIGESTS = [
   "a4a6b4ae6532",
   "9b05c03c9755",
   "2bc4434e8d21",
-  "41525b52d473",
+  "29f8a6f15de9",
 ];
 
 /** The digest that Dust 0.1.0 puts into its build fingerprint, and its limits that are gone. */

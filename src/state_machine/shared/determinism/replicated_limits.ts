@@ -4,6 +4,7 @@
  * They are constants, never flags. Configurable values belong in the replicated settings
  * (system_tables/state_record.ts). All apply versions share them, unless apply_rules.ts replaces one.
  */
+import { SMALL_RESULT_BYTES } from "../../../command/limits.ts";
 
 /** The default of the replicated setting `soft_limit_steps`; see apply_rules.ts. */
 export const SOFT_LIMIT_STEPS_DEFAULT = 100_000_000;
@@ -104,7 +105,7 @@ export const ID_GENERATION = {
   msMin: 15_000,
   msMax: 60_000,
   bytesMax: 32 * 1024 * 1024,
-  smallResultBytes: 1024,
+  smallResultBytes: SMALL_RESULT_BYTES,
 } as const;
 
 /** One in `interval` new request ids deletes up to `count` forgotten ones. */

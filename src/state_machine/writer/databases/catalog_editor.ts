@@ -214,6 +214,10 @@ export class CatalogEditor {
           record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
           identity: { clusterId, configuration: this.#catalog.configuration },
           closedSessions: command.replaces === undefined ? [] : this.#catalog.sessions,
+          rememberedMs:
+            command.replaces !== undefined && levelRulesOf(position.featureLevel).forgetsRestoredIds
+              ? position.lastTimeMs
+              : undefined,
         },
       );
     return this.#publish(database, { name, make });

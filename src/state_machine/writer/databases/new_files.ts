@@ -15,6 +15,7 @@ import { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { publishStaged } from "./staged_file.ts";
 import { closeSessions, type OpenSession } from "../../system_tables/dedup_store.ts";
+import { forgetIdsBefore } from "../../system_tables/recent_ids.ts";
 import { createState } from "../../system_tables/state_record.ts";
 import { removeLeftWal } from "../../catalog/absent_files.ts";
 import type { CatalogRecord } from "../../catalog/catalog.ts";
@@ -43,13 +44,18 @@ export function isPublished(path: string): boolean {
 export function createDatabaseFile(
   library: Library,
   { path, staged }: { readonly path: string; readonly staged: string | undefined },
-  state: Parameters<typeof createState>[1] & { readonly closedSessions: readonly OpenSession[] },
+  state: Parameters<typeof createState>[1] & {
+    readonly closedSessions: readonly OpenSession[];
+    /** Request ids (X3) from before this time count as forgotten. */
+    readonly rememberedMs?: number | undefined;
+  },
 ): void {
   const write = (unfinished: string): void => {
     using connection = Connection.open(library, { path: unfinished, mode: "create" });
     connection.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
     createState(connection, state);
     closeSessions(connection, state.closedSessions);
+    if (state.rememberedMs !== undefined) forgetIdsBefore(connection, state.rememberedMs);
     // Changing the journal mode later would have to wait for readers.
     if (staged === undefined) connection.exec("PRAGMA journal_mode=WAL");
   };

@@ -1,7 +1,7 @@
 /** The limits of the serial order (F6), on a real writer. tests/harnesses/serializable/ checks its results. */
 import { ok, rejects, strictEqual } from "node:assert/strict";
 import { HeldRowids } from "../../../node/member/lock/held_rowids.ts";
-import { WriteTransaction } from "../../../node/requests/transaction/write_transaction.ts";
+import { WriterSteps } from "../../../node/requests/transaction/writer_steps.ts";
 import { TemporaryFolder } from "../../../sqlite/testing/fixtures.ts";
 import { entry, EPOCH_MS, TestWriter } from "../../testing/fixtures.ts";
 import { runStatement, stepsOn } from "../../testing/transactions.ts";
@@ -11,11 +11,11 @@ import { WRITES_MAX } from "./serial_order.ts";
 async function overtaken(
   test: TestWriter,
   writeCount: number,
-): Promise<[WriteTransaction, WriteTransaction]> {
+): Promise<[WriterSteps, WriterSteps]> {
   test.run(["CREATE TABLE t(a)", "CREATE TABLE hot AS SELECT 0 AS n"]);
   const rowids = new HeldRowids();
-  const begin = async (id: number): Promise<WriteTransaction> => {
-    const transaction = new WriteTransaction({
+  const begin = async (id: number): Promise<WriterSteps> => {
+    const transaction = new WriterSteps({
       ...{ id, stateMachine: stepsOn(test.writer), hasLock: false, rowids, sizeBytesMax: 1e6 },
       ...{ start: { nowMs: EPOCH_MS, seed: [id, 0] }, connection: undefined },
     });
@@ -32,7 +32,7 @@ async function overtaken(
   return [first, second];
 }
 
-function place(transaction: WriteTransaction, turn: number): Promise<unknown> {
+function place(transaction: WriterSteps, turn: number): Promise<unknown> {
   return transaction.run([], { format: 0, turn });
 }
 
@@ -50,7 +50,7 @@ Deno.test("A transaction waits for one of its turn that it depends on, whether t
   for (const isApplied of [true, false]) {
     using folder = new TemporaryFolder();
     using test = new TestWriter(folder.file("db"));
-    const commit = (transaction: WriteTransaction): void =>
+    const commit = (transaction: WriterSteps): void =>
       void test.apply([{
         ...entry(test.nextIndex, []),
         payload: transaction.entry() as Uint8Array,

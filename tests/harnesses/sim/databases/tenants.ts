@@ -2,12 +2,13 @@
  * Clients that create, fork, load, configure, write and drop databases through any node. They do not wait for each
  * other. An acknowledged request must have taken effect on its own database, and a refused one on none.
  */
+import { beginPlainly } from "../../../../src/node/testing/plain_transaction.ts";
 import type { RequestRouter } from "../../../../src/node/requests/request_router.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
 import { testLibrary } from "../../../../src/sqlite/testing/fixtures.ts";
 import type { Chance } from "../chance.ts";
 import type { SimProcess } from "../sim_process.ts";
-import { bodyOf } from "../transactions.ts";
+import { bodyOf, mayHaveCommitted } from "../transactions.ts";
 import type { World } from "../world.ts";
 import { OpenDatabases } from "./open_databases.ts";
 import { TABLE, type TenantRequest, writeOf } from "./reference.ts";
@@ -175,7 +176,7 @@ export class Tenants {
         [request.id],
         () => `${request.id} ${error}`,
       );
-      if (!process.isAlive || error.code === "outcome_unknown") return error;
+      if (!process.isAlive || mayHaveCommitted(error)) return error;
       this.#answers.push({ request, kind, refusal: error });
       return error;
     }
@@ -217,12 +218,9 @@ export class Tenants {
           timeoutMs: 0,
         });
       case "transaction": {
-        const transaction = node.streams.begin({
-          ...{ database, isConcurrent: false, beginsItself: false, sizeBytesMax: 1e6 },
-          ...{ entropy: this.#chance, onLockExpired: () => {} },
-        });
+        const transaction = await beginPlainly(node.streams, { database, entropy: this.#chance });
         for (const sql of [...texts, "COMMIT"]) {
-          await transaction.run({ body: bodyOf([sql]), describes: false, access: "write" });
+          await transaction.run(bodyOf([sql]));
           await process.clock.sleep(this.#chance.pick([0, 10, 300]) ?? 0);
         }
         return;

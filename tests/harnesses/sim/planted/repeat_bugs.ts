@@ -1,26 +1,18 @@
 /** Planted bugs in repeated requests (X3) and in transactions that continue (F7). They need `--repeats`. */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
-const CONTINUATION = "src/api/hrana/routing/continuation.ts";
+const DECISION = "src/node/requests/transaction/decision.ts";
 
 export const REPEAT_BUGS: readonly PlantedBug[] = [
   bug("replay_not_compared", "a transaction continues only with the same results (rule F7)", {
-    in: "src/api/hrana/stream/transaction.ts",
-    find: "this.record.digest === digest;",
-    replace: "digest !== undefined;",
+    in: "src/node/requests/transaction/interactive_transaction.ts",
+    find: "if (this.#journal.digest !== digest) throw CHANGED;",
+    replace: "if (digest === undefined) throw CHANGED;",
   }),
   bug("commit_not_looked_up", "a repeated commit gets its first outcome (rule F7)", {
-    in: CONTINUATION,
-    find: "transaction.mayWrite ? await lookUp(transaction, question) : undefined;",
-    replace: "undefined;",
-  }, {
-    in: CONTINUATION,
-    find: "if (transaction.mayWrite) found ??=",
-    replace: "if (isLeaving) found ??=",
-  }, {
-    in: CONTINUATION,
-    find: "if (expiry !== undefined || !transaction.mayWrite) throw",
-    replace: "if (error !== undefined) throw",
+    in: DECISION,
+    find: 'return asksForRollback ? "too_late" : "repeat";',
+    replace: 'return "report";',
   }),
   bug("commit_after_its_rollback", "the first entry with a request id decides (rule X3)", {
     in: "src/state_machine/system_tables/dedup_store.ts",

@@ -50,7 +50,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     "concurrent_read_unchecked",
     "a concurrent transaction's queries hold at its commit (rule F6)",
     {
-      in: "src/node/requests/transaction/write_transaction.ts",
+      in: "src/node/requests/transaction/writer_steps.ts",
       find: "keepsReads: !this.#hasLock,",
       replace: "keepsReads: false,",
     },

@@ -1,6 +1,6 @@
 /**
- * The writing part of an interactive transaction (F2). Its statements run on this node's writer,
- * without a commit. Then they become one log entry with a digest of their results, and every replica
+ * The statements of an interactive transaction (F2) from its first write on. They run on this node's
+ * writer, without a commit. Then they become one log entry with a digest of their results, and every replica
  * applies it only if it gets the same.
  *
  * With the write lock nothing can come between, so queries stay out of the entry, which instead
@@ -33,12 +33,12 @@ const BEGIN: Statement = { sql: "BEGIN", positional: [], named: [] };
 const COMMIT: Statement = { ...BEGIN, sql: "COMMIT" };
 const PLAIN_COMMIT = /^COMMIT;?$/i;
 
-export interface WriteTransactionOptions {
+export interface WriterStepsOptions {
   readonly id: number;
   readonly database?: number | undefined;
   readonly stateMachine: Pick<QueryPort, "runStep" | "rollback">;
   readonly hasLock: boolean;
-  /** Without the lock, this makes it concurrent (F6). Absent if entries cannot carry rowids. */
+  /** Without the lock, this makes it concurrent (F6). */
   readonly rowids?: HeldRowids | undefined;
   /** Whether a BEGIN must run before its first statement. */
   readonly needsBegin?: boolean;
@@ -53,8 +53,8 @@ export interface WriteTransactionOptions {
   readonly sizeBytesMax: number;
   /** Set if its first statements, up to `onReplayed`, have run on another leader (F7). */
   readonly earlier?: ReplayBasis | undefined;
-  /** @see TransactionOptions.commitId */
-  readonly commitId?: (() => RequestId | undefined) | undefined;
+  /** Gives the id (X3) for the entry, when a statement commits. */
+  readonly commitId?: () => RequestId;
 }
 
 export interface StepResult {
@@ -66,10 +66,12 @@ export interface StepResult {
   readonly end: { readonly entry: Uint8Array | undefined } | undefined;
 }
 
-export class WriteTransaction {
+export class WriterSteps {
   /** After a conflict, the first statement whose result has changed, if that is known. */
   culprit: Statement | undefined;
-  readonly #options: WriteTransactionOptions;
+  /** Whether an error has ended it, so that its entry commits nothing. */
+  isRolledBack = false;
+  readonly #options: WriterStepsOptions;
   readonly #kept: Statement[] = [];
   readonly #marks: number[] = [];
   #sizeBytes = 0;
@@ -80,11 +82,9 @@ export class WriteTransaction {
   #hasOtherReads: boolean;
   #isOnWriter = false;
   #isClosed = false;
-  /** Whether an error has ended it, so that its entry commits nothing. */
-  #isRolledBack = false;
   #earlier: ReplayBasis | undefined;
 
-  constructor(options: WriteTransactionOptions) {
+  constructor(options: WriterStepsOptions) {
     this.#options = options;
     this.#hasLock = options.hasLock;
     this.#earlier = options.earlier;
@@ -221,7 +221,7 @@ export class WriteTransaction {
     const { digest, rowids, isOver, isOvertaken } = this.#last;
     const nowMs = this.isConcurrent && !isOvertaken ? TIME_OF_ENTRY : this.#last.nowMs;
     let command = this.#encode(isOver ? this.#kept : [...this.#kept, COMMIT], { digest, nowMs });
-    const id = this.#isRolledBack ? undefined : this.#options.commitId?.();
+    const id = this.isRolledBack ? undefined : this.#options.commitId?.();
     if (id !== undefined) {
       command = attachDedupId(command, { kind: "request", ...id, format: RECORDS_FORMAT });
     }
@@ -252,7 +252,7 @@ export class WriteTransaction {
     this.#hasOtherReads ||= marks.includes(0);
     this.#options.rowids?.hold(this.#options.id, held);
     this.#isOnWriter &&= !isOver;
-    this.#isRolledBack = isOver &&
+    this.isRolledBack = isOver &&
       decodeResult(results.at(-1) ?? "").statements.at(-1)?.error !== undefined;
     if (this.#hasLock) this.#lastWriteIndexMax ??= outcome.lastWriteIndex;
     marks.forEach((mark, at) => mark !== 0 && this.#keep(statements[at] as Statement, mark));
