@@ -138,6 +138,16 @@ def test_a_transaction_continues_on_the_new_leader(cluster, connect):
     assert rows(connect()) == sorted([first, second])
 
 
+def test_a_long_transaction_continues_from_the_journal_that_it_has_kept(cluster, connect):
+    connection = connect()
+    for value in range(200):
+        connection.execute(INSERT, [value])
+    with cluster.leader().killed():
+        connection.execute(INSERT, [200])
+        connection.commit()
+    assert rows(connect()) == list(range(201))
+
+
 def test_a_lost_transaction_commits_nothing_and_the_connection_goes_on(cluster, connect):
     connection = connect()
     connection.execute("PRAGMA foreign_keys=OFF")

@@ -53,22 +53,27 @@ export function mapInSlices<Item, Result>(
   convert: (item: Item, at: number) => Eventual<Result>,
 ): Eventual<Result[]> {
   const results: Result[] = [];
-  const add = (result: Result): Promise<void> | undefined =>
-    isSliceOver(results.push(result)) ? nextSlice() : undefined;
-  /** @returns what the next item must wait for; undefined after the last. */
-  const advance = (): Promise<unknown> | undefined => {
-    while (results.length < items.length) {
-      const result = convert(items[results.length] as Item, results.length);
-      if (result instanceof Promise) return result.then(add);
-      const wait = add(result);
-      if (wait !== undefined) return wait;
-    }
-    return undefined;
-  };
-  return advance()?.then(async () => {
-    for (let wait = advance(); wait !== undefined; wait = advance()) await wait;
+  const wait = advance(items, convert, results);
+  return wait === undefined ? results : wait.then(async () => {
+    while (results.length < items.length) await advance(items, convert, results);
     return results;
-  }) ?? results;
+  });
+}
+
+/** Converts items until one has to wait. @returns what it waits for; undefined after the last. */
+function advance<Item, Result>(
+  items: readonly Item[],
+  convert: (item: Item, at: number) => Eventual<Result>,
+  results: Result[],
+): Promise<unknown> | undefined {
+  while (results.length < items.length) {
+    const result = convert(items[results.length] as Item, results.length);
+    if (result instanceof Promise) {
+      return result.then((known) => isSliceOver(results.push(known)) ? nextSlice() : undefined);
+    }
+    if (isSliceOver(results.push(result))) return nextSlice();
+  }
+  return undefined;
 }
 
 /** Runs one long step, and then yields if the slice is used up. */

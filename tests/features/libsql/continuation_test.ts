@@ -190,6 +190,30 @@ Deno.test("Transactions continue when the leader is lost", async (test) => {
     },
   );
 
+  await step("from a journal that their client has kept", async (follower, kill) => {
+    const send = async (baton: string | null, sql: string) => {
+      const body = JSON.stringify({
+        baton,
+        keeps_journal: true,
+        requests: [{ type: "execute", stmt: { sql } }],
+      });
+      return await (await fetch(`${follower.node.url}/v3/pipeline`, { method: "POST", body }))
+        .json();
+    };
+    let [head, journal, brief] = ["", "", (await send(null, "BEGIN IMMEDIATE")).baton];
+    for (let count = 0; count < 100; count++) {
+      const { baton } = await send(brief, `INSERT INTO t(dice) VALUES(${count})`);
+      ok(baton.length < 600, baton);
+      const [start, from, part] = baton.split("~");
+      [head, journal] = [start, journal.slice(0, Number(from)) + part];
+      brief = `${head}~${journal.length}~`;
+    }
+    await kill();
+    strictEqual((await send(brief, "COMMIT")).code, "OUTCOME_UNKNOWN");
+    deepStrictEqual(summaryOf(await send(`${head}~0~${journal}`, "COMMIT")), ["ok"]);
+    strictEqual(await values(follower, "SELECT count(*), sum(dice) FROM t"), "[[100,4950]]");
+  });
+
   await step("not with a time that the client has changed", async (follower, kill) => {
     const open = await pipeline(follower.node, ["BEGIN IMMEDIATE", "INSERT INTO t DEFAULT VALUES"]);
     const [, held, head = "", journal] = /^(.*?)\.\w+\.([\w-]+)(.*)$/.exec(`${open.baton}`) ?? [];

@@ -31,6 +31,8 @@ _COMMITS = ("COMMIT", "END")
 _COMMIT = read_statement("COMMIT")
 _ROLLBACK = read_statement("ROLLBACK")
 _ROLLBACK_SECONDS = 0.25
+# A shorter journal is always sent, which spares a failover one request.
+_SENT_JOURNAL_MAX = 2048
 _INTERRUPTION = Failure(
     errors.INTERRUPTED, "A request of the transaction was interrupted: roll it back"
 )
@@ -270,7 +272,7 @@ class Stream:
             try:
                 # Inside a transaction, a key only tells that this is not the first attempt.
                 key = {"Idempotency-Key": self._transaction_id} if doubt else {}
-                reply = self._send(node, request, {**self._headers, **key})
+                reply = self._send(node, request, {**self._headers, **key}, is_brief=not doubt)
             except Failure as raised:
                 failure = raised
                 doubt = doubt or (failure if failure.is_unknown else None)
@@ -304,8 +306,15 @@ class Stream:
         return Patience(self._address.response_seconds(self._lock_ms / 1000), self.stop)
 
     def _send(
-        self, node: Node, requests: str, headers: Mapping[str, str], *, begins: bool = False
+        self,
+        node: Node,
+        requests: str,
+        headers: Mapping[str, str],
+        *,
+        begins: bool = False,
+        is_brief: bool = False,
     ) -> _Reply:
+        """With `is_brief`, only the node that holds the transaction can run the requests."""
         self._failed_commit = None
         members = f'"lock_timeout_ms":{self._lock_ms},"requests":[{requests}]'
         if begins:
@@ -313,9 +322,16 @@ class Stream:
         if begins or self.in_transaction:
             self._last_node = node
             members = f'"transaction_id":"{self._transaction_id}",{members}'
-        path, body = f"{self._address.path}/v3/pipeline", _body_of(self._baton, members)
+        head, _, journal = (self._baton or "").partition("~0~")
+        is_brief = is_brief and len(journal) > _SENT_JOURNAL_MAX
+        if is_brief:
+            body = _body_of(f"{head}~{len(journal)}~", f'"keeps_journal":true,{members}')
+        else:
+            body = _body_of(self._baton, members)
+        path = f"{self._address.path}/v3/pipeline"
         content = node.call("POST", path, body, headers, self._patience)
-        reply = _Reply(content["baton"], False, [], None)
+        baton = _with_journal(content["baton"], journal) if is_brief else content["baton"]
+        reply = _Reply(baton, False, [], None)
         problems = [each["error"] for each in content["results"] if each["type"] == "error"]
         for response in [each["response"] for each in content["results"] if each["type"] == "ok"]:
             if response["type"] == "execute":
@@ -382,6 +398,14 @@ def _has_ended_transaction(failure: Failure) -> bool:
 def _as_in_sqlite3(failure: Failure) -> Failure:
     """For a failure that leaves no transaction open. Programs compare this message."""
     return Failure(failure.code, errors.LOCKED) if failure.is_locked else failure
+
+
+def _with_journal(baton: str | None, journal: str) -> str | None:
+    """Completes a baton that has only the new part of its journal."""
+    if baton is None or "~" not in baton:
+        return baton
+    head, start, part = baton.split("~")
+    return f"{head}~0~{journal[: int(start)]}{part}"
 
 
 def _body_of(baton: str | None, members: str) -> bytes:

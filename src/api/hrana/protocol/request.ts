@@ -75,6 +75,8 @@ export interface Pipeline {
   readonly resumes?: boolean | undefined;
   /** Dust's own `lock_timeout_ms`. @see ConnectionState.lockWaitMs */
   readonly lockWaitMs?: number | undefined;
+  /** Dust's own `keeps_journal`: the next baton needs only the new part of the journal (routing/checkpoint.ts). */
+  readonly keepsJournal?: boolean;
   /** Dust's own `transaction_id` (routing/transaction_ids.ts). */
   readonly transactionId?: string | undefined;
   /** Dust's own: the pipeline only rolls back the transaction with that id. */
@@ -228,6 +230,7 @@ export async function readPipeline(
     lockWaitMs: readLockWaitMs(body),
     transactionId: readTransactionId(body),
     abandons: body.abandons === true,
+    keepsJournal: body.keeps_journal === true,
     source: revokes ? undefined : text,
   };
 }

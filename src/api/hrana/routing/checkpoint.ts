@@ -1,10 +1,10 @@
 /**
  * The end of a held baton, from which any leader can continue the stream (F7):
  *
- *   .CHECK.HEAD TEXTS~JOURNAL
+ *   .CHECK.HEAD TEXTS~FROM~JOURNAL
  *
  * HEAD is a JSON array in base64url. TEXTS are the stream's SQL texts, and JOURNAL the statements of its
- * transaction. Like that of other batons, the check only detects an accident. A client gains nothing by
+ * transaction, without the first FROM characters, which a client may keep itself. Like that of other batons, the check only detects an accident. A client gains nothing by
  * forging the rest: the statements run with its own permissions, and the time is signed.
  */
 import { Buffer } from "node:buffer";
@@ -29,6 +29,8 @@ export interface Place {
 export interface Checkpoint extends StreamCheckpoint, Place {
   /** The replicated time at which it was made. */
   readonly timeMs: number;
+  /** How much of the journal's beginning the baton leaves out. */
+  readonly journalFrom: number;
 }
 
 interface Scope {
@@ -52,12 +54,13 @@ const FLAG = {
 } as const;
 
 export function checkpointText(checkpoint: Checkpoint, { cluster, database = 0 }: Scope): string {
-  const { stream, number, timeMs, texts, transaction: open, isRolledBack } = checkpoint;
+  const { stream, number, timeMs, texts, transaction: open, isRolledBack, journalFrom } =
+    checkpoint;
   const tail = open === undefined || texts === undefined
     ? texts
     : open.journal === undefined
     ? undefined
-    : `${texts}~${open.journal}`;
+    : `${texts}~${journalFrom}~${open.journal.slice(journalFrom)}`;
   const flags = (isRolledBack ? FLAG.isRolledBack : 0) |
     (tail === undefined ? 0 : open === undefined ? FLAG.hasTexts : FLAG.hasJournal) |
     (open?.hadLock ? FLAG.hadLock : 0) | (open?.mayWrite ? FLAG.mayWrite : 0) |
@@ -70,6 +73,14 @@ export function checkpointText(checkpoint: Checkpoint, { cluster, database = 0 }
   }
   const head = Buffer.from(JSON.stringify(fields)).toString("base64url");
   return `.${checkOf(`${database}${head}`, cluster)}.${head}${tail ?? ""}`;
+}
+
+/** The length of the text with the whole journal, apart from the digits of FROM. */
+export function wholeLength(text: string): number {
+  const fromAt = text.indexOf("~") + 1;
+  if (fromAt === 0) return text.length;
+  const from = text.slice(fromAt, text.indexOf("~", fromAt));
+  return text.length - from.length + Number(from);
 }
 
 /** @throws {HranaProtocolError} */
@@ -94,13 +105,14 @@ export function parseCheckpoint(text: string, { cluster, database = 0 }: Scope):
   const [id, , digest = "", basis, begin = "BEGIN", since] = rest;
   const has = (name: keyof typeof FLAG): boolean => (flags & FLAG[name]) !== 0;
   const hasTail = has(id === undefined ? "hasTexts" : "hasJournal");
-  const [texts, journal] = hasTail ? text.slice(parts.length).split("~") : [];
+  const [texts, from = "0", journal] = hasTail ? text.slice(parts.length).split("~") : [];
   return {
     stream,
     number,
     timeMs,
     connection: parseConnection(connection, STRICT_QUOTES_DECLINED),
     texts,
+    journalFrom: Number(from),
     isRolledBack: has("isRolledBack"),
     transaction: id === undefined ? undefined : {
       ...{ id, begin, journal, digest, basis },

@@ -26,7 +26,13 @@ import type { ConnectionOptions } from "../stream/connection.ts";
 import type { Cursor } from "../stream/cursor.ts";
 import { HranaStream } from "../stream/stream.ts";
 import { type Baton, type HeldBaton, heldBaton, invalidBaton, statelessBaton } from "./baton.ts";
-import { type Checkpoint, checkpointText, parseCheckpoint, type Place } from "./checkpoint.ts";
+import {
+  type Checkpoint,
+  checkpointText,
+  parseCheckpoint,
+  type Place,
+  wholeLength,
+} from "./checkpoint.ts";
 import { StreamRegistry } from "./stream_registry.ts";
 import { StreamTurns, type Turn } from "./stream_turns.ts";
 
@@ -61,7 +67,9 @@ interface Holding {
   readonly secret: string;
   readonly number: number;
   readonly place: Place | undefined;
+  /** @see wholeLength */
   readonly checkpointLength: number;
+  readonly journal: string;
 }
 
 /** One per node. */
@@ -117,7 +125,7 @@ export class StreamRunner {
     if (held !== undefined) {
       const latest = baton.checkpoint === "" ? undefined : this.#holdings.get(held);
       // A baton that something cuts would otherwise work until the first failover.
-      if (latest !== undefined && latest.checkpointLength !== baton.checkpoint.length) {
+      if (latest !== undefined && latest.checkpointLength !== wholeLength(baton.checkpoint)) {
         throw invalidBaton();
       }
       this.registry.take(baton.text, database);
@@ -157,7 +165,7 @@ export class StreamRunner {
   /** Gives a new stream what its baton has beyond the connection and the SQL texts (F7). */
   async #resume(
     stream: HranaStream,
-    { transaction, texts, isRolledBack }: Checkpoint,
+    { transaction, texts, isRolledBack, journalFrom }: Checkpoint,
     { caller, baton, isLeaving }: Run & { readonly isLeaving: boolean },
   ): Promise<void> {
     const text = baton.kind === "stateless" ? "" : baton.text;
@@ -170,6 +178,12 @@ export class StreamRunner {
       throw new VerdictError(
         "expired",
         "its node was lost, and it had stored too much SQL to continue",
+      );
+    }
+    if (journalFrom !== 0 && !isLeaving && expiry === undefined) {
+      throw new VerdictError(
+        "unknown",
+        "send the request again, with the whole journal in its baton",
       );
     }
     const { sinceMs } = this.registry.isUnused(text)
@@ -335,7 +349,7 @@ export class StreamRunner {
     // The batch may still change the stream, so this baton is valid only once the batch has ended.
     const held = cursor.isDetached
       ? undefined
-      : this.#nextBaton(stream, "held", { place: undefined, checkpointLength: 0 });
+      : this.#nextBaton(stream, "held", { place: undefined, checkpointLength: 0, journal: "" });
     const finish = (entries: readonly CursorEntry[]): void => {
       cursor.end(entries);
       if (held === undefined) return;
@@ -353,7 +367,7 @@ export class StreamRunner {
 
   async #keep(
     stream: HranaStream,
-    { caller, place, turn }: Run,
+    { caller, place, turn, pipeline }: Run,
     request: { readonly hasBranched: boolean },
   ): Promise<string | undefined> {
     if (stream.isClosed) return undefined;
@@ -366,13 +380,19 @@ export class StreamRunner {
       number: (place?.number ?? 0) + 1,
     };
     const kind = stream.isInTransaction && !stream.stored.mayCommit ? "open" : "held";
+    const [journal, known] = [
+      state.transaction?.journal ?? "",
+      this.#holdings.get(stream)?.journal ?? "",
+    ];
+    const journalFrom = pipeline.keepsJournal && journal.startsWith(known) ? known.length : 0;
     const checkpoint = checkpointText(
-      { ...state, ...next, timeMs: this.#host.timeMs },
+      { ...state, ...next, journalFrom, timeMs: this.#host.timeMs },
       { cluster: this.#host, database: caller.database?.id },
     );
     const baton = this.#nextBaton(stream, kind, {
       place: next,
-      checkpointLength: checkpoint.length,
+      checkpointLength: wholeLength(checkpoint),
+      journal,
     });
     // Others may be waiting for its lock. The stream stays, because a client that gets no baton sends
     // the rest of its transaction on a new stream, where each statement commits.
@@ -395,11 +415,11 @@ export class StreamRunner {
   #nextBaton(
     stream: HranaStream,
     kind: "held" | "open",
-    { place, checkpointLength }: Pick<Holding, "place" | "checkpointLength">,
+    latest: Omit<Holding, "secret" | "number">,
   ): string {
     const { secret = this.#options.entropy.bytes(12).toHex(), number = 0 } =
       this.#holdings.get(stream) ?? {};
-    const next = { secret, number: number + 1, place, checkpointLength };
+    const next = { ...latest, secret, number: number + 1 };
     this.#holdings.set(stream, next);
     return heldBaton(kind, this.#host.nodeId, next);
   }

@@ -50,8 +50,8 @@ import { StoredSql } from "./stored_sql.ts";
 
 const CLOSED = new OperatingError("conflict", "its stream was closed");
 
-/** How many statements of a transaction go to the writer at once. */
-const TOGETHER_MAX = 64;
+/** How many statements of a transaction go to the writer at once. An error wastes those after it. */
+const TOGETHER = { min: 64, max: 1_024 } as const;
 
 const NESTED = failed(
   "SQLite error: cannot start a transaction within a transaction",
@@ -93,6 +93,7 @@ export class HranaStream {
   #latest: Transaction | undefined;
   #beginSql = "";
   #isReadOnly = false;
+  #togetherMax: number = TOGETHER.min;
   /** While it is set, no transaction is open, and writes fail. */
   #lost: LostTransaction | undefined;
   #isClosed = false;
@@ -280,7 +281,7 @@ export class HranaStream {
     const stmts: Stmt[] = [];
     for (
       let stmt = stmtAt(0);
-      stmt !== undefined && stmts.length < TOGETHER_MAX;
+      stmt !== undefined && stmts.length < this.#togetherMax;
       stmt = stmtAt(stmts.length)
     ) {
       if (!isPlainStatement(stmt) || stmt.paged) break;
@@ -394,6 +395,7 @@ export class HranaStream {
       mayWrite,
       isCommit,
     });
+    this.#togetherMax = Math.min(Math.max(4 * outcomes.length, TOGETHER.min), TOGETHER.max);
     // SQLite has rolled it back because of an error.
     if (!transaction.isOpen && !stmts.some(({ sql }) => mayEndTransaction(sql))) {
       this.#onLost(caller, { savepoint: savepointIn(this.#beginSql) });

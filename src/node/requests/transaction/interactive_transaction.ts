@@ -141,6 +141,7 @@ export class InteractiveTransaction implements Transaction, Work {
   /** Set until it has run again, after `resume`. */
   #resumed: TransactionCheckpoint | undefined;
   #hasMoved = false;
+  #knownSigner: BasisSigner | undefined;
   #reads: SnapshotReads | undefined;
   #writes: WriterSteps | undefined;
   #isConcurrent: boolean;
@@ -475,7 +476,8 @@ export class InteractiveTransaction implements Transaction, Work {
   }
 
   get #signer(): BasisSigner {
-    return new BasisSigner(this.#host.members.table, this.#options.database ?? DEFAULT_DATABASE);
+    const { database = DEFAULT_DATABASE } = this.#options;
+    return this.#knownSigner ??= new BasisSigner(this.#host.members.table, database);
   }
 
   /** Rolls it back on this node. @returns the first cause. */

@@ -22,6 +22,8 @@ const SIGNATURE_LENGTH = 22;
 export class BasisSigner {
   readonly #members: MemberTable["members"];
   readonly #database: number;
+  /** Most statements leave the basis as it is. */
+  #last = "";
 
   constructor({ members }: MemberTable, database: number) {
     this.#members = members;
@@ -31,7 +33,8 @@ export class BasisSigner {
   sign({ nowMs, seed, lastWriteIndex, sinceIndex, rowids }: ReplayBasis, signer: number): string {
     const runs = rowids.map(({ table, isExact, first, count }) => [table, +isExact, first, count]);
     const content = JSON.stringify([signer, nowMs, seed, lastWriteIndex, sinceIndex, runs]);
-    return this.#signatureOf(content, signer) + content;
+    if (this.#last.slice(SIGNATURE_LENGTH) === content) return this.#last;
+    return this.#last = this.#signatureOf(content, signer) + content;
   }
 
   /** @returns undefined if the text was altered, or its signer has left the cluster. */
