@@ -161,7 +161,7 @@ export class WriteRequests {
         request,
       );
     }
-    // The manual has its client send the key again only after an attempt without a response.
+    // A refusal is not recorded, so that the client can try again with the same key.
     const requestId = { id: `${key}:${user}`, sinceMs: 0, isFirst: true };
     return await this.propose(payload, { ...request, requestId });
   }
