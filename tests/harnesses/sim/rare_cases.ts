@@ -135,7 +135,7 @@ export const RARE_CASES: Readonly<Record<string, () => Promise<void>>> = {
       baton = continued;
       const committed = scenario.send(successor, send("COMMIT"));
       scenario.pass(1_000);
-      match(committed(), /The stream has expired/);
+      match(committed(), /Cannot continue the transaction: it was idle/);
     }),
 
   load_outwaits_its_majority: () =>
