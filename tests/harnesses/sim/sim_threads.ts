@@ -2,6 +2,8 @@
  * The threads of the production state machine, in simulated time. The writer takes one message at a
  * time, and uses the same shared memory as the real one. Reads take no time.
  */
+import { RECORDS_FORMAT } from "../../../src/command/hrana/result_records.ts";
+import type { QueryRequest } from "../../../src/command/request.ts";
 import { runInBackground } from "../../../src/base/async/background.ts";
 import { encodeMemberTable, NO_MEMBERS } from "../../../src/command/member_table.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
@@ -96,6 +98,15 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
   const query = (): Promise<QueryOutcome> =>
     Promise.resolve({ kind: "answer", results: "[]", index: database.state.index });
   const reads = { query, cancel: () => {}, finish: () => Promise.resolve() };
+  /** Only the queries of a transaction need their rows. */
+  const queryShort = async ({ body, format }: QueryRequest, { unified }: { unified: boolean }) => {
+    const snapshot = format === RECORDS_FORMAT ? database.openSnapshot?.() : undefined;
+    try {
+      return await (snapshot?.query({ body, format, isUnified: unified }) ?? query());
+    } finally {
+      snapshot?.close();
+    }
+  };
   return {
     opened: stateOf(database),
     extensions: { ...NO_EXTENSIONS, isStalled: false },
@@ -108,7 +119,7 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
       changes: notSimulated,
       encode: notSimulated,
     },
-    shortReads: { ...reads, waiting: 0 },
+    shortReads: { ...reads, query: queryShort, waiting: 0 },
     snapshots: { open: () => Promise.resolve(database.openSnapshot?.() ?? notSimulated()) },
     readGate: new ReadGate(ReadGate.allocate()),
     comparisons: {
