@@ -60,6 +60,7 @@ export interface Counters {
   repeatsCommitted: number;
   repeatsRefused: number;
   repeatsUnknown: number;
+  repeatsCanceled: number;
   locksGranted: number;
   /** Locks that ended with a change of leader. */
   locksLost: number;
@@ -169,6 +170,7 @@ export function noCounters(): Counters {
     repeatsCommitted: 0,
     repeatsRefused: 0,
     repeatsUnknown: 0,
+    repeatsCanceled: 0,
     locksGranted: 0,
     locksLost: 0,
     concurrentCommits: 0,

@@ -1,6 +1,6 @@
 /**
  * libSQL clients whose requests are lost, repeated, delayed and sent to two nodes (X3, F7). They take
- * every error but an unknown outcome as final, and healing.ts checks that against a serial run.
+ * every error but an unknown outcome as final, as an operator does a cancel, and healing.ts checks that against a serial run.
  */
 import { catchProtocolError, protocolErrorOf } from "../../../src/api/hrana/protocol/errors.ts";
 import type { Outcome, PipelineResponse } from "../../../src/api/hrana/protocol/response.ts";
@@ -8,6 +8,7 @@ import { Caller } from "../../../src/api/hrana/stream/caller.ts";
 import { runInBackground } from "../../../src/base/async/background.ts";
 import { PATTERNS } from "../../../src/base/errors/error_reasons.ts";
 import { OperatingError } from "../../../src/base/errors/errors.ts";
+import { isWrite } from "../../../src/base/sql_text/access.ts";
 import { attemptAt } from "../../../src/command/request.ts";
 import { type RandomTransaction, randomTransaction } from "../../support/serial_run.ts";
 import type { Chance } from "./chance.ts";
@@ -24,9 +25,14 @@ const OPEN_MS_MAX = 3_000;
 const UNANSWERED = /^(OUTCOME_UNKNOWN|STREAM_UNREACHABLE|NOT_LEADER|NOT_READY)$/;
 
 /** Valid statements get such a code only if they run twice. */
-const UNEXPECTED = /^(?!SQLITE_BUSY|SQLITE_FULL)(?:SQL|HRANA|BATON)/;
+const UNEXPECTED = /^(?!SQLITE_BUSY|SQLITE_FULL|SQLITE_INTERRUPT)(?:SQL|HRANA|BATON)/;
+
+/** Longer than a stream may be idle. */
+const EXPIRY_MS = 2_500;
 
 interface Request {
+  /** Its attempts are told apart by their address. Those in this set belong to the transaction. */
+  readonly addresses: Set<string>;
   readonly baton: string | undefined;
   readonly statements: readonly string[];
   readonly key: { readonly id: string; readonly timeMs: number };
@@ -34,6 +40,7 @@ interface Request {
 
 interface Reply {
   readonly baton?: string | undefined;
+  readonly address?: string;
   readonly values: readonly string[];
   readonly code?: string;
   readonly message?: string;
@@ -44,6 +51,7 @@ export class Repeats {
   readonly #chance: Chance;
   #isOver = false;
   #lastKey = 0;
+  #lastAttempt = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -68,11 +76,35 @@ export class Repeats {
       if (!hasSchema) continue;
       const planned = randomTransaction(transactions.length + 1, this.#chance);
       transactions.push(planned);
-      await this.#run(planned);
+      const addresses = new Set<string>();
+      const canceled = this.#chance.happens(0.15) && this.#cancel(addresses);
+      await this.#run(planned, addresses);
+      if (!await Promise.race([canceled, this.#sleep(0)])) continue;
+      this.#world.count("repeatsCanceled");
+      if (planned.outcome === "done" && planned.statements.some(isWrite)) {
+        this.#world.judge.fail(`transaction ${planned.id} has committed after its cancel`);
+      }
+      if (planned.outcome === "unknown") planned.outcome = "refused";
     }
   }
 
-  async #run(planned: RandomTransaction): Promise<void> {
+  /** @returns whether a node has reported the transaction as aborted. Never settles if that node dies. */
+  async #cancel(addresses: ReadonlySet<string>): Promise<boolean> {
+    await this.#sleep(this.#chance.below(150));
+    for (const { process } of this.#world.running()) {
+      const activities = process?.calls?.database.activities;
+      const found = activities?.list().find(({ work }) =>
+        work.describe().kind === "transaction" && addresses.has(work.client.address ?? "")
+      );
+      if (found === undefined) continue;
+      const { promise, resolve } = Promise.withResolvers<unknown>();
+      process?.plan(0, () => resolve(activities?.cancel(found.number, () => Promise.resolve())));
+      return await promise === "aborted";
+    }
+    return false;
+  }
+
+  async #run(planned: RandomTransaction, addresses: Set<string>): Promise<void> {
     const chance = this.#chance;
     const mode = planned.kind === "concurrent" ? "CONCURRENT" : chance.pick(["IMMEDIATE", ""]);
     const all = [`BEGIN ${mode}`, ...planned.statements, "COMMIT"];
@@ -84,11 +116,15 @@ export class Repeats {
       planned.outcome = commits ? "unknown" : "refused";
       // An impatient client rolls back while its request is still on its way.
       const isImpatient = baton !== undefined && chance.happens(0.1);
-      const reply = await this.#send(baton, statements, isImpatient ? 1 : ATTEMPTS_MAX);
+      const reply = await this.#send(
+        { baton, statements, addresses },
+        isImpatient ? 1 : ATTEMPTS_MAX,
+      );
       if (reply !== undefined && reply.code === undefined) {
         planned.seen.push(...reply.values.slice(at === 0 ? 1 : 0));
         [baton, at] = [reply.baton, at + count];
-        await this.#sleep(chance.pick(PAUSES_MS) ?? 0);
+        addresses.add(reply.address ?? "");
+        await this.#sleep(chance.happens(0.01) ? EXPIRY_MS : chance.pick(PAUSES_MS) ?? 0);
         continue;
       }
       // The key has the time of a node whose clock has jumped.
@@ -98,7 +134,9 @@ export class Repeats {
       }
       if (reply !== undefined) planned.outcome = "refused";
       baton = reply?.baton ?? baton;
-      const ended = baton === undefined ? undefined : await this.#send(baton, ["ROLLBACK"], 3);
+      const ended = baton === undefined
+        ? undefined
+        : await this.#send({ baton, statements: ["ROLLBACK"], addresses }, 3);
       if (ended !== undefined && ended.code === undefined) planned.outcome = "refused";
       return this.#world.count(planned.outcome === "refused" ? "repeatsRefused" : "repeatsUnknown");
     }
@@ -108,13 +146,12 @@ export class Repeats {
 
   /** @returns undefined if no node has answered. */
   async #send(
-    baton: string | undefined,
-    statements: readonly string[],
+    content: Omit<Request, "key">,
     attempts: number,
   ): Promise<Reply | undefined> {
     const chance = this.#chance;
     const timeMs = chance.pick(this.#world.running())?.process?.node?.writes.timeMs ?? 0;
-    const request = { baton, statements, key: { id: `key-${++this.#lastKey}`, timeMs } };
+    const request = { ...content, key: { id: `key-${++this.#lastKey}`, timeMs } };
     for (let count = 0; count < attempts && !this.#isOver; count++) {
       if (count > 0) this.#world.count("repeats");
       const isDoubled = chance.happens(0.15);
@@ -128,17 +165,22 @@ export class Repeats {
   }
 
   /** Never settles if the request or the response is lost. */
-  #attempt({ baton, statements, key }: Request, isFirst: boolean): Promise<Reply> {
+  #attempt({ baton, statements, key, addresses }: Request, isFirst: boolean): Promise<Reply> {
     const [world, chance] = [this.#world, this.#chance];
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const process = chance.happens(0.4) ? world.leader() : chance.pick(world.running())?.process;
     const attempt = attemptAt(key.timeMs, key.id, isFirst);
-    const caller = new Caller({ credentials: undefined, mayWrite: true, attempt });
+    const address = `${++this.#lastAttempt}`;
+    // Each attempt of a BEGIN gives another transaction, unless its request also commits.
+    if (baton !== undefined || statements.at(-1) === "COMMIT") addresses.add(address);
+    const caller = new Caller({ credentials: undefined, mayWrite: true, attempt, address });
     const note = (text: () => string): void =>
       world.trace.note("pipeline", process?.machine.id ?? 0, [], () => `${key.id} ${text()}`);
     const respond = (reply: Reply): void => {
       note(() => `gets ${reply.values.join(";")} ${reply.code ?? ""} ${reply.message ?? ""}`);
-      if (process?.isAlive && !chance.happens(0.08)) this.#after(1, () => resolve(reply));
+      if (process?.isAlive && !chance.happens(0.08)) {
+        this.#after(1, () => resolve({ ...reply, address }));
+      }
     };
     const onError = (error: unknown): void => {
       if (!(error instanceof OperatingError)) process?.failed(error);
