@@ -246,6 +246,13 @@ Deno.test("A baton grants no permission, and belongs to its user and database", 
       baton,
       authToken: btoa(`${user}:secret`),
     });
+  const lastWrite = async () =>
+    (await admin.json("POST /d/a/db/execute?raft_index", ["DELETE FROM t"])).raft_index;
+  const before = await lastWrite();
+  for (let count = 0; count < 20; count++) {
+    await send("reader", "a", ["BEGIN", "DELETE FROM t", "COMMIT"]);
+  }
+  ok(await lastWrite() - before < 10, "a user who may only read has written to the log");
   const { baton } = await send("admin", "a", ["BEGIN", "DELETE FROM account"]);
   // The stream moves on, so that the baton would be replayed.
   await send("admin", "a", ["SELECT 1"], baton);

@@ -206,7 +206,9 @@ export class HranaEndpoint {
     });
     // With a callback for its chunks, a Protobuf body stays bytes.
     const reading = encoding === "JSON" ? bodies.read(request) : bodies.readBytes(request);
-    caller.attempt &&= await this.#options.slowUploads.follow(exchange, caller.attempt, reading);
+    if (mayWrite) {
+      caller.attempt &&= await this.#options.slowUploads.follow(exchange, caller.attempt, reading);
+    }
     const read = await reading;
     const onDisconnect = (): void => caller.disconnect();
     const watch = new DisconnectWatch({ delays: this.#disconnects, exchange, onDisconnect });

@@ -433,7 +433,8 @@ export class InteractiveTransaction implements Transaction, Work {
   }
 
   #ask(step: Step, note: () => string): Promise<Answer> {
-    const { attempt, effects: { mayWrite, mayCommit } } = this.#requester;
+    const { attempt, effects, mayWrite: isPermitted } = this.#requester;
+    const [mayWrite, mayCommit] = [effects.mayWrite && isPermitted, effects.mayCommit];
     const [baton, isHeld] = [this.#baton, this.#resumed === undefined];
     return askLog({
       carried: { step, baton, isHeld, isFirst: attempt?.isFirst === true, mayWrite, mayCommit },
