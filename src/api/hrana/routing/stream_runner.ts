@@ -270,8 +270,7 @@ export class StreamRunner {
       if (together === undefined) results.push(await stream.handle(request, caller));
       else results.push(...await together);
     }
-    const hasBranched = stream.isInTransaction && results.some(isBranch);
-    return { baton: await this.#keep(stream, run, { hasBranched }), results };
+    return { baton: await this.#keep(stream, run), results };
   }
 
   /** Gives the pipeline an id, with which it is repeated if its transaction is interrupted. */
@@ -344,7 +343,7 @@ export class StreamRunner {
     const filled = stream.fill(cursor, steps, caller);
     if (await Promise.race([filled.then(() => true), cursor.full])) {
       cursor.end();
-      return await this.#keep(stream, run, { hasBranched: true });
+      return await this.#keep(stream, run);
     }
     // The batch may still change the stream, so this baton is valid only once the batch has ended.
     const held = cursor.isDetached
@@ -362,19 +361,18 @@ export class StreamRunner {
       finish([failure(error)]);
     };
     runInBackground(filled.then(() => finish([]), onError), requestFailure);
-    return held ?? await this.#keep(stream, run, { hasBranched: true });
+    return held ?? await this.#keep(stream, run);
   }
 
   async #keep(
     stream: HranaStream,
     { caller, place, turn, pipeline }: Run,
-    request: { readonly hasBranched: boolean },
   ): Promise<string | undefined> {
     if (stream.isClosed) return undefined;
     if (stream.isStateless) {
       return statelessBaton(stream.connection, this.#host, this.#options.entropy);
     }
-    const state = await stream.checkpoint(caller, request);
+    const state = await stream.checkpoint(caller);
     const next = {
       stream: place?.stream ?? this.#streamIdOf(caller),
       number: (place?.number ?? 0) + 1,
@@ -431,12 +429,6 @@ export class StreamRunner {
       `it was idle for over ${limit}, or a later request has used it`,
     );
   }
-}
-
-/** Whether a statement has failed or was skipped. */
-function isBranch(result: StreamResult): boolean {
-  if (result.kind === "batch") return result.outcomes.some((each) => each?.kind !== "ok");
-  return result.kind === "error" || result.kind === "cursor";
 }
 
 function leftOpen(requests: readonly StreamRequest[]): PipelineResponse {

@@ -93,6 +93,8 @@ export class HranaStream {
   #latest: Transaction | undefined;
   #beginSql = "";
   #isReadOnly = false;
+  /** Whether a statement of a transaction has failed, or a step was skipped since the last checkpoint. */
+  #hasBranched = false;
   #togetherMax: number = TOGETHER.min;
   /** While it is set, no transaction is open, and writes fail. */
   #lost: LostTransaction | undefined;
@@ -181,11 +183,10 @@ export class HranaStream {
   }
 
   /** @returns what lets another node continue the stream. @see Transaction.checkpoint */
-  async checkpoint(
-    caller: Caller,
-    request: { readonly hasBranched: boolean },
-  ): Promise<StreamCheckpoint> {
-    const open = await this.#transaction?.checkpoint(caller, request);
+  async checkpoint(caller: Caller): Promise<StreamCheckpoint> {
+    const hasBranched = this.#hasBranched;
+    this.#hasBranched = false;
+    const open = await this.#transaction?.checkpoint(caller, { hasBranched });
     return {
       connection: this.connection,
       texts: this.stored.encode(this.#options.bodyBytesMax),
@@ -395,6 +396,7 @@ export class HranaStream {
       mayWrite,
       isCommit,
     });
+    this.#hasBranched ||= outcomes.at(-1)?.kind === "error";
     this.#togetherMax = Math.min(Math.max(4 * outcomes.length, TOGETHER.min), TOGETHER.max);
     // SQLite has rolled it back because of an error.
     if (!transaction.isOpen && !stmts.some(({ sql }) => mayEndTransaction(sql))) {
@@ -483,7 +485,10 @@ export class HranaStream {
     const at = caller.stepAt = outcomes.length;
     const step = steps[at] as Step;
     const isAutocommit = !this.isInTransaction;
-    if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit })) return [undefined];
+    if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit })) {
+      this.#hasBranched = true;
+      return [undefined];
+    }
     // A cursor's results must not add up.
     const together = cursor === undefined && this.#runTogether(caller, (offset) => {
       const next = steps[at + offset];
