@@ -34,6 +34,9 @@ const IDLE_BYTES = 256 * MIB;
 /** The pages of the executable that are in use. */
 const CODE_BYTES = 32 * MIB;
 
+/** What a thread takes to start and run its first work. */
+const THREAD_BYTES = 64 * MIB;
+
 const REPLICATION = { share: 3 / 16, bytesMax: 512 * MIB } as const;
 
 /** A thread collects its garbage after it has handled this share of the memory. */
@@ -92,7 +95,7 @@ export function bodyBytesAffordable(): number {
   return Math.floor(Math.max(memoryBytes() - IDLE_BYTES, IDLE_BYTES / 4) / (COPIES.body + 1));
 }
 
-/** How many threads a node may start beyond those that it always needs. They ask for no memory. */
+/** How many threads a node may start beyond those that it always needs. */
 export function threadsAffordable(): number {
   return Math.max(Math.floor((memoryBytes() - IDLE_BYTES) / (128 * MIB)), 2);
 }
@@ -133,6 +136,10 @@ export function hasRoom(bytes: number): boolean {
   return freeBytes() >= bytes;
 }
 
+export function hasRoomForThread(): boolean {
+  return freeBytes() >= THREAD_BYTES;
+}
+
 export function hasRoomForResults(length: number): boolean {
   return length <= UNCHECKED_LENGTH_MAX || hasRoom(length * COPIES.result);
 }
@@ -157,7 +164,7 @@ function reservedBytes(): number {
   return Atomics.load(cells, CELL.reserved) * 1024;
 }
 
-/** The half of the share for replication that an entry, or a query that runs alone, may use. */
+/** The half of the share for replication that an entry, or a small query that runs alone, may use. */
 function spareBytes(): number {
   return Atomics.load(cells, CELL.replication) * 1024 / 2;
 }
@@ -235,6 +242,7 @@ export class QueryMemory {
   readonly #isWanted: () => boolean;
   readonly #sleeper = new Int32Array(new SharedArrayBuffer(4));
   #reservedBytes = 0;
+  #totalBytes = 0;
   #refusal: { readonly error: unknown } | undefined;
 
   constructor(isWanted: () => boolean) {
@@ -265,12 +273,15 @@ export class QueryMemory {
 
   end(): void {
     this.#setReserved(0);
+    this.#totalBytes = 0;
     this.#refusal = undefined;
   }
 
   #reserve(bytes: number): void {
-    // A node that its database has filled can still sort.
-    const needed = (): number => bytes - (reservedBytes() === 0 ? spareBytes() : 0);
+    // A node that its database has filled can still run a small sort. A large one would leave no room
+    // for a thread that starts meanwhile.
+    const isSmall = (this.#totalBytes += bytes) <= spareBytes();
+    const needed = (): number => bytes - (isSmall && reservedBytes() === 0 ? spareBytes() : 0);
     for (const startedMs = performance.now();;) {
       const roomBytes = needed();
       // Reserves first, so that two threads cannot both count on the same room.

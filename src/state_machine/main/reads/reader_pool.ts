@@ -19,6 +19,7 @@ import { assert } from "../../../base/errors/assert.ts";
 import {
   countLarge,
   hasRoom,
+  hasRoomForThread,
   scaledLimit,
   threadsAffordable,
 } from "../../../base/os/deno_memory_budget.ts";
@@ -359,7 +360,7 @@ export class ReaderPool {
     for (let query = this.#long[0]; query !== undefined; query = this.#long[0]) {
       const thread =
         this.#threads.find((each) => each.batches.length === 0 && !this.#isExpress(each)) ??
-          (this.#threads.length < this.#threadsMax - 1
+          (this.#mayStartThread(this.#threadsMax - 1)
             ? this.#startThread(this.#threads)
             : undefined);
       if (thread === undefined) return;
@@ -405,6 +406,12 @@ export class ReaderPool {
     return this.#options.readers + Math.min(threadsAffordable(), READERS_EXTRA_MAX);
   }
 
+  /** One extra thread always starts. Others would start just when long queries have used up the memory. */
+  #mayStartThread(countMax: number): boolean {
+    const { length } = this.#threads;
+    return length < countMax && (length <= this.#options.readers || hasRoomForThread());
+  }
+
   #isExpress(thread: ReaderThread): boolean {
     const isFull = this.#threads.length === this.#threadsMax;
     return isFull && this.#threads.at(-1) === thread;
@@ -430,7 +437,7 @@ export class ReaderPool {
     }
     if (best !== undefined && best.batches.length === 0) return best;
     const countMax = best === undefined ? this.#threadsMax : this.#options.readers;
-    if (this.#threads.length < countMax) return this.#startThread(this.#threads);
+    if (this.#mayStartThread(countMax)) return this.#startThread(this.#threads);
     const isEnough = !query.needsIdleReader &&
       this.#waiting.length >= this.#batchSizer.batchSizeMin;
     const batchesMax = isEnough ? READER_BATCHES_IN_FLIGHT_MAX : 1;
