@@ -18,6 +18,7 @@ import { SQL_LIMITS } from "../shared/determinism/replicated_limits.ts";
 import {
   BUSY_TIMEOUT_MS,
   NAMED_READER_CACHE_KIB,
+  QUERIES_MEMORY_SHARE,
   QUERY_MEMORY_BYTES_MIN,
   QUERY_MEMORY_SHARE,
   READER_CACHE_KIB,
@@ -96,8 +97,7 @@ export function readerBytes(connection: Connection): number {
  */
 export function limitQueryMemory(library: Library, grant: (bytes: number) => boolean): number {
   const allBytes = memoryBytesMax();
-  // Only `grant` refuses, so that a query which others leave no room for waits, or gets status 503.
-  NATIVE_RESOURCES.add(shareMemoryBudget(library, allBytes, grant));
+  NATIVE_RESOURCES.add(shareMemoryBudget(library, allBytes * QUERIES_MEMORY_SHARE, grant));
   return Math.max(allBytes * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
 }
 
