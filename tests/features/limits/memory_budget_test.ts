@@ -26,16 +26,11 @@ for (const { mode, flags, role } of CASES) {
       strictEqual(await values(member, sql, "strong"), stored);
     });
 
-    await test.step("24 clients that read those blobs, and 8 that sort 64 MB", async () => {
-      for (const [name, length, bytes] of [["stored", 24, 0], ["sort", 8, 64e6]] as const) {
+    await test.step("24 clients that read those blobs, and 8 that sort 100 MB", async () => {
+      for (const [name, length, bytes] of [["stored", 24, 0], ["sort", 8, 100e6]] as const) {
         const runs = Array.from({ length }, () => small.run(name, member, bytes));
         ok((await Promise.all(runs)).includes(true), `${name}: all were refused`);
       }
-    });
-
-    await test.step("8 sorts of 100 MB, of which none may fit", async () => {
-      await Promise.all(Array.from({ length: 8 }, () => small.run("sort", member, 100e6)));
-      small.assertAlive();
     });
 
     await test.step("32 clients with 2 MB each", async () => {

@@ -25,7 +25,7 @@ const OPEN_MS_MAX = 3_000;
 const UNANSWERED = /^(OUTCOME_UNKNOWN|STREAM_UNREACHABLE|NOT_LEADER|NOT_READY)$/;
 
 /** Valid statements get such a code only if they run twice. */
-const UNEXPECTED = /^(?!SQLITE_BUSY|SQLITE_FULL|SQLITE_INTERRUPT)(?:SQL|HRANA|BATON)/;
+const UNEXPECTED = /^(?!SQLITE_BUSY|SQLITE_FULL)(?:SQL|HRANA|BATON)/;
 
 /** Longer than a stream may be idle. */
 const EXPIRY_MS = 2_500;
@@ -49,6 +49,8 @@ interface Reply {
 export class Repeats {
   readonly #world: World;
   readonly #chance: Chance;
+  /** The addresses of the transactions that an operator has tried to cancel. */
+  readonly #targets = new WeakSet<ReadonlySet<string>>();
   #isOver = false;
   #lastKey = 0;
   #lastAttempt = 0;
@@ -97,6 +99,7 @@ export class Repeats {
         work.describe().kind === "transaction" && addresses.has(work.client.address ?? "")
       );
       if (found === undefined) continue;
+      this.#targets.add(addresses);
       const { promise, resolve } = Promise.withResolvers<unknown>();
       process?.plan(0, () => resolve(activities?.cancel(found.number, () => Promise.resolve())));
       return await promise === "aborted";
@@ -129,7 +132,8 @@ export class Repeats {
       }
       // The key has the time of a node whose clock has jumped.
       const isAhead = PATTERNS.futureKey.test(reply?.message ?? "");
-      if (UNEXPECTED.test(reply?.code ?? "") && !isAhead) {
+      const isCanceled = reply?.code === "SQLITE_INTERRUPT" && this.#targets.has(addresses);
+      if (UNEXPECTED.test(reply?.code ?? "") && !isAhead && !isCanceled) {
         this.#world.judge.fail(`transaction ${planned.id} has got ${reply?.code}`);
       }
       if (reply !== undefined) planned.outcome = "refused";
