@@ -11,6 +11,7 @@ import { MEMORY_WAIT_MS_MAX } from "../limits.ts";
 import type { Clock } from "./clock.ts";
 import { memoryBytesMax, residentBytes } from "./deno_memory.ts";
 import { collectAllGarbage } from "./deno_workarounds/deno_buffer_garbage.ts";
+import { SharedTurn } from "./shared_turn.ts";
 
 type WaitClock = Pick<Clock, "monotonicMs" | "sleep">;
 
@@ -35,9 +36,15 @@ const IDLE_BYTES = 256 * MIB;
 const CODE_BYTES = 32 * MIB;
 
 /** What a thread takes to start and run its first work. */
-const THREAD_BYTES = 64 * MIB;
+const THREAD_BYTES = 32 * MIB;
 
 const REPLICATION = { share: 3 / 16, bytesMax: 512 * MIB } as const;
+
+/**
+ * How much of the share for replication others may use, so that a node that its database has filled still
+ * serves. Queries get less, because each thread takes its first few MiB without asking.
+ */
+const SPARE_SHARE = { entry: 1 / 2, query: 1 / 4 } as const;
 
 /** A thread collects its garbage after it has handled this share of the memory. */
 const GARBAGE_SHARE = 1 / 64;
@@ -48,8 +55,8 @@ const WAIT_MS = { poll: 20, idle: 2_000 } as const;
 /** After this time, a request has made the copies for which it has reserved memory. */
 const COPIED_MS = 1_000;
 
-/** In KiB, shared by all threads. */
-const CELL = { reserved: 0, database: 1, replication: 2 } as const;
+/** Shared by all threads. All but the last are in KiB. */
+const CELL = { reserved: 0, database: 1, replication: 2, turn: 3 } as const;
 let cells = new Int32Array(new SharedArrayBuffer(4 * Object.keys(CELL).length));
 
 let limitBytes: number | undefined;
@@ -65,13 +72,15 @@ function toKib(bytes: number): number {
   return Math.ceil(bytes / 1024);
 }
 
-/** For a new thread. */
+/** For a new thread, whose memory is reserved until it has started and calls `adoptBudget`. */
 export function sharedBudget(): SharedArrayBuffer {
+  Atomics.add(cells, CELL.reserved, toKib(THREAD_BYTES));
   return cells.buffer;
 }
 
 export function adoptBudget(shared: SharedArrayBuffer): void {
   cells = new Int32Array(shared);
+  release(THREAD_BYTES);
 }
 
 /** A database on tmpfs takes memory that is not part of the resident size. */
@@ -124,7 +133,8 @@ function collect(): void {
 }
 
 function freeBytes(): number {
-  const kib = cells.reduce((sum, _, at) => sum + Atomics.load(cells, at), 0);
+  const kib = Atomics.load(cells, CELL.reserved) + Atomics.load(cells, CELL.database) +
+    Atomics.load(cells, CELL.replication);
   return memoryBytes() - CODE_BYTES - residentBytes() - kib * 1024;
 }
 
@@ -137,7 +147,7 @@ export function hasRoom(bytes: number): boolean {
 }
 
 export function hasRoomForThread(): boolean {
-  return freeBytes() >= THREAD_BYTES;
+  return freeBytes() + spareBytes("query") >= THREAD_BYTES;
 }
 
 export function hasRoomForResults(length: number): boolean {
@@ -146,17 +156,13 @@ export function hasRoomForResults(length: number): boolean {
 
 /** Yields while it is worth waiting for this much. @throws {OperatingError} `overloaded` */
 function* waitsFor(
-  bytes: () => number,
-  { nowMs, startedMs, givesUp = () => true }: {
-    readonly nowMs: () => number;
-    readonly startedMs: number;
-    readonly givesUp?: () => boolean;
-  },
+  bytes: number,
+  { nowMs, startedMs }: { readonly nowMs: () => number; readonly startedMs: number },
 ): Generator<void> {
-  for (let busyMs = nowMs(); !hasRoom(bytes()); yield) {
+  for (let busyMs = nowMs(); !hasRoom(bytes); yield) {
     if (reservedBytes() > 0) busyMs = nowMs();
     const isOverdue = nowMs() - startedMs >= MEMORY_WAIT_MS_MAX;
-    if (isOverdue || nowMs() - busyMs >= WAIT_MS.idle && givesUp()) throw shortage(bytes());
+    if (isOverdue || nowMs() - busyMs >= WAIT_MS.idle) throw shortage(bytes);
   }
 }
 
@@ -164,9 +170,8 @@ function reservedBytes(): number {
   return Atomics.load(cells, CELL.reserved) * 1024;
 }
 
-/** The half of the share for replication that an entry, or a small query that runs alone, may use. */
-function spareBytes(): number {
-  return Atomics.load(cells, CELL.replication) * 1024 / 2;
+function spareBytes(user: keyof typeof SPARE_SHARE): number {
+  return Atomics.load(cells, CELL.replication) * 1024 * SPARE_SHARE[user];
 }
 
 function shortage(bytes: number): OperatingError {
@@ -184,7 +189,7 @@ export async function untilRoom(
   clock: WaitClock,
   startedMs = clock.monotonicMs(),
 ): Promise<void> {
-  for (const _ of waitsFor(() => bytes, { nowMs: () => clock.monotonicMs(), startedMs })) {
+  for (const _ of waitsFor(bytes, { nowMs: () => clock.monotonicMs(), startedMs })) {
     await clock.sleep(WAIT_MS.poll);
   }
 }
@@ -208,7 +213,7 @@ export async function claim(bytes: number, clock: WaitClock): Promise<void> {
     const waitedMs = clock.monotonicMs() - startedMs;
     const othersBytes = reservedBytes() - toKib(bytes) * 1024;
     const countedTwice = waitedMs < COPIED_MS ? 0 : othersBytes;
-    if (hasRoom(-spareBytes() - countedTwice)) return;
+    if (hasRoom(-spareBytes("entry") - countedTwice)) return;
     if (othersBytes === 0 || waitedMs >= MEMORY_WAIT_MS_MAX) return;
   }
 }
@@ -237,16 +242,23 @@ export class HeldResults implements Disposable {
   }
 }
 
-/** What SQLite takes for the current query of a thread, which blocks while it waits. */
+/**
+ * What SQLite takes for the current query of a thread, which blocks while it waits.
+ *
+ * Queries that grew together would fill the memory before any of them is done. Unless there is room for
+ * two of the largest, they therefore grow one at a time.
+ */
 export class QueryMemory {
   readonly #isWanted: () => boolean;
+  readonly #bytesMax: number;
   readonly #sleeper = new Int32Array(new SharedArrayBuffer(4));
+  readonly #turn = new SharedTurn(() => cells.subarray(CELL.turn), WAIT_MS.idle);
   #reservedBytes = 0;
-  #totalBytes = 0;
   #refusal: { readonly error: unknown } | undefined;
 
-  constructor(isWanted: () => boolean) {
-    this.#isWanted = isWanted;
+  /** @param bytesMax the limit of one query. */
+  constructor(bytesMax: number, isWanted: () => boolean) {
+    [this.#bytesMax, this.#isWanted] = [bytesMax, isWanted];
   }
 
   /** Waits for more memory. What was granted before is in use by now. Never throws. */
@@ -254,7 +266,9 @@ export class QueryMemory {
     if (this.#refusal !== undefined) return false;
     this.#setReserved(0);
     try {
-      this.#reserve(bytes);
+      const startedMs = performance.now();
+      if (freeBytes() < 2 * this.#bytesMax) this.#waitForTurn(bytes, startedMs);
+      this.#reserve(bytes, startedMs);
     } catch (error) {
       this.#refusal = { error };
     }
@@ -264,6 +278,7 @@ export class QueryMemory {
   /** The granted memory is resident. A KiB stays reserved, which tells others that a wait is worthwhile. */
   onUsed(): void {
     this.#setReserved(Math.min(this.#reservedBytes, 1));
+    this.#turn.end();
   }
 
   /** @throws {OperatingError} `overloaded` if the query was refused memory. */
@@ -273,35 +288,33 @@ export class QueryMemory {
 
   end(): void {
     this.#setReserved(0);
-    this.#totalBytes = 0;
+    this.#turn.end();
     this.#refusal = undefined;
   }
 
-  #reserve(bytes: number): void {
-    // A node that its database has filled can still run a small sort. A large one would leave no room
-    // for a thread that starts meanwhile.
-    const isSmall = (this.#totalBytes += bytes) <= spareBytes();
-    const needed = (): number => bytes - (isSmall && reservedBytes() === 0 ? spareBytes() : 0);
-    for (const startedMs = performance.now();;) {
-      const roomBytes = needed();
+  #waitForTurn(bytes: number, startedMs: number): void {
+    const isOverdue = (): boolean => performance.now() - startedMs >= MEMORY_WAIT_MS_MAX;
+    while (!this.#turn.tryTake(performance.now()) && !isOverdue()) this.#sleep(bytes);
+  }
+
+  #reserve(bytes: number, startedMs: number): void {
+    for (const wait = { nowMs: () => performance.now(), startedMs };;) {
       // Reserves first, so that two threads cannot both count on the same room.
       this.#setReserved(bytes);
-      if (hasRoom(roomBytes - bytes)) return;
+      if (hasRoom(-spareBytes("query"))) return;
       this.#setReserved(0);
-      const wait = { nowMs: () => performance.now(), startedMs, givesUp: this.#givesUp };
-      for (const _ of waitsFor(needed, wait)) {
-        if (!this.#isWanted()) throw shortage(bytes);
-        Atomics.wait(this.#sleeper, 0, 0, WAIT_MS.poll);
+      for (const _ of waitsFor(bytes - spareBytes("query"), wait)) {
+        // Keeps the turn while it waits.
+        this.#turn.tryTake(performance.now());
+        this.#sleep(bytes);
       }
     }
   }
 
-  /** Queries that wait for each other give up one at a time. The KiB tells the others that memory will be free. */
-  readonly #givesUp = (): boolean => {
-    if (Atomics.compareExchange(cells, CELL.reserved, 0, 1) !== 0) return false;
-    this.#reservedBytes = 1;
-    return true;
-  };
+  #sleep(bytes: number): void {
+    if (!this.#isWanted()) throw shortage(bytes);
+    Atomics.wait(this.#sleeper, 0, 0, WAIT_MS.poll);
+  }
 
   #setReserved(bytes: number): void {
     if (bytes === this.#reservedBytes) return;

@@ -18,7 +18,6 @@ import { SQL_LIMITS } from "../shared/determinism/replicated_limits.ts";
 import {
   BUSY_TIMEOUT_MS,
   NAMED_READER_CACHE_KIB,
-  QUERIES_MEMORY_SHARE,
   QUERY_MEMORY_BYTES_MIN,
   QUERY_MEMORY_SHARE,
   READER_CACHE_KIB,
@@ -91,14 +90,14 @@ export function readerBytes(connection: Connection): number {
   return connectionBytes(connection) + readCounter(connection, "cacheUsedSize");
 }
 
-/**
- * Counts this thread's queries against the memory budget that all threads share, until the thread ends.
- * @returns the limit for one request.
- */
-export function limitQueryMemory(library: Library, grant: (bytes: number) => boolean): number {
-  const allBytes = memoryBytesMax();
-  NATIVE_RESOURCES.add(shareMemoryBudget(library, allBytes * QUERIES_MEMORY_SHARE, grant));
-  return Math.max(allBytes * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
+/** SQLite's memory limit for one request. */
+export function queryBytesMax(): number {
+  return Math.max(memoryBytesMax() * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
+}
+
+/** Counts this thread's queries against the memory budget that all threads share, until the thread ends. */
+export function limitQueryMemory(library: Library, grant: (bytes: number) => boolean): void {
+  NATIVE_RESOURCES.add(shareMemoryBudget(library, memoryBytesMax(), grant));
 }
 
 /** @throws {SqliteError} */

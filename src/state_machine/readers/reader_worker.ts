@@ -47,7 +47,14 @@ import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { ReaderCache } from "./reader_cache.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
 import { ReadGate } from "../shared/connections/read_gate.ts";
-import { connectReader, limitQueryMemory, openReader, readerBytes, setUpReader } from "./reader.ts";
+import {
+  connectReader,
+  limitQueryMemory,
+  openReader,
+  queryBytesMax,
+  readerBytes,
+  setUpReader,
+} from "./reader.ts";
 import {
   CELL,
   creditsOf,
@@ -75,7 +82,6 @@ interface Opened {
   readonly cells: Int32Array<SharedArrayBuffer>;
   readonly gate: ReadGate;
   /** SQLite's memory limit for one request. */
-  readonly memoryBytes: number;
 }
 
 /** Collects results until the end of their batch. */
@@ -110,7 +116,11 @@ class ResultBatch {
 }
 
 const json = new JsonWriter();
-const memory = new QueryMemory(() => Atomics.load(require().cells, CELL.stopped) !== ticket);
+const memoryBytes = queryBytesMax();
+const memory = new QueryMemory(
+  memoryBytes,
+  () => Atomics.load(require().cells, CELL.stopped) !== ticket,
+);
 const results = new ResultBatch();
 let opened: Opened | undefined;
 /** The connections of read transactions, by snapshot. */
@@ -145,9 +155,7 @@ const host: QueryHost = {
     // A progress handler would interrupt every retry too.
     if (current !== opened?.reader && stopMessage() !== undefined) throw deadlineExceeded();
   },
-  get memoryBytes(): number {
-    return require().memoryBytes;
-  },
+  memoryBytes,
   nowMs: () => performance.now(),
 };
 
@@ -212,9 +220,9 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
     close: ({ session }) => session.connection.close(),
   });
   const connection = connectReader(library, { path: request.path, gate });
-  const memoryBytes = limitQueryMemory(library, (bytes) => memory.grant(bytes));
+  limitQueryMemory(library, (bytes) => memory.grant(bytes));
   const pageCache = new ReaderCache(connection);
-  opened = { connection, pageCache, reader: undefined, connect, cached, cells, gate, memoryBytes };
+  opened = { connection, pageCache, reader: undefined, connect, cached, cells, gate };
   return connection.address;
 }
 

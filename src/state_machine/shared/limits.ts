@@ -91,8 +91,6 @@ export const READER_BLOCKED_MS = 25;
  */
 export const QUERY_MEMORY_SHARE = 1 / 16;
 export const QUERY_MEMORY_BYTES_MIN = 256 * 1024 * 1024;
-/** Share for all queries together. With little memory, not all can have the minimum at once. */
-export const QUERIES_MEMORY_SHARE = 1 / 2;
 export const LONG_WRITE_MEMORY_SHARE = 1 / 4;
 
 /**

@@ -406,10 +406,10 @@ export class ReaderPool {
     return this.#options.readers + Math.min(threadsAffordable(), READERS_EXTRA_MAX);
   }
 
-  /** One extra thread always starts. Others would start just when long queries have used up the memory. */
+  /** Threads tend to start just when long queries have used up the memory. */
   #mayStartThread(countMax: number): boolean {
     const { length } = this.#threads;
-    return length < countMax && (length <= this.#options.readers || hasRoomForThread());
+    return length < countMax && (length === 0 || hasRoomForThread());
   }
 
   #isExpress(thread: ReaderThread): boolean {
