@@ -61,6 +61,8 @@ export interface Counters {
   repeatsRefused: number;
   repeatsUnknown: number;
   repeatsCanceled: number;
+  /** Attempts whose id was too old to be looked up. */
+  repeatsForgotten: number;
   locksGranted: number;
   /** Locks that ended with a change of leader. */
   locksLost: number;
@@ -171,6 +173,7 @@ export function noCounters(): Counters {
     repeatsRefused: 0,
     repeatsUnknown: 0,
     repeatsCanceled: 0,
+    repeatsForgotten: 0,
     locksGranted: 0,
     locksLost: 0,
     concurrentCommits: 0,

@@ -163,7 +163,9 @@ export class Repeats {
       if (isDoubled) replies.push(this.#attempt(request, false));
       const reply = await Promise.race([...replies, this.#sleep(chance.pick(PATIENCES_MS) ?? 0)]);
       if (reply !== undefined && !UNANSWERED.test(reply.code ?? "")) return reply;
-      await this.#sleep(10 * count);
+      const { idGenerationMs = 0 } = this.#world.options;
+      const isAway = idGenerationMs > 0 && chance.happens(0.1);
+      await this.#sleep(isAway ? 2 * idGenerationMs : 10 * count);
     }
     return undefined;
   }
@@ -182,6 +184,7 @@ export class Repeats {
       world.trace.note("pipeline", process?.machine.id ?? 0, [], () => `${key.id} ${text()}`);
     const respond = (reply: Reply): void => {
       note(() => `gets ${reply.values.join(";")} ${reply.code ?? ""} ${reply.message ?? ""}`);
+      if (/too old/.test(reply.message ?? "")) world.count("repeatsForgotten");
       if (process?.isAlive && !chance.happens(0.08)) {
         this.#after(1, () => resolve({ ...reply, address }));
       }

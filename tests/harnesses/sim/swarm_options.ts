@@ -43,6 +43,8 @@ export interface SwarmOptions {
   readonly isSqlite: boolean;
   /** Adds the clients of repeats.ts. */
   readonly hasRepeats?: boolean;
+  /** Replaces the length of a generation of request ids (X3), so that a run forgets some. */
+  readonly idGenerationMs?: number | undefined;
   /** Named databases, in real folders (databases/). */
   readonly hasDatabases?: boolean;
   /** Total duration of the alternating fault phases (storms) and lulls. */
@@ -206,6 +208,7 @@ export function withRepeats(options: SwarmOptions): SwarmOptions {
     ...{ hasRepeats: true, isSqlite: true, ramShare: 1, heavyShare: 0, upgradeMs: 0, loadMs: 0 },
     ...{ voters: Math.min(options.voters, 5), clients: 1, thinkMs: 1000, applyMs: 3 },
     ...{ stormMs: 15_000, durationMs: 15_000, networkMs: [0, 3], transactionShare: 0 },
+    idGenerationMs: options.seed % 2 === 0 ? 2_200 : undefined,
   };
 }
 

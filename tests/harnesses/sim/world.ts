@@ -3,6 +3,7 @@
  * Other modules decide what happens when: nemesis.ts (faults), operator.ts (membership), clients.ts
  * (load) and healing.ts (recovery afterwards).
  */
+import { ID_GENERATION } from "../../../src/state_machine/shared/determinism/replicated_limits.ts";
 import { folderCalls } from "./databases/folder_calls.ts";
 import type { FolderHost } from "./databases/folder_host.ts";
 import { Reference } from "./databases/reference.ts";
@@ -116,8 +117,15 @@ export class World implements Disposable {
 
   /** What must be replaced while the run lasts. */
   get replacements(): readonly Replacement[] {
-    // The time slices of long loops then never end.
-    if (this.options.hasRepeats) return [[performance, "now", () => 0]];
+    if (this.options.hasRepeats) {
+      const { idGenerationMs } = this.options;
+      return [
+        // The time slices of long loops then never end.
+        [performance, "now", () => 0],
+        [ID_GENERATION, "msMin", idGenerationMs ?? ID_GENERATION.msMin],
+        [ID_GENERATION, "msMax", idGenerationMs ?? ID_GENERATION.msMax],
+      ];
+    }
     if (!this.options.hasDatabases) return [];
     const ownerOf = (path: string) => this.#owners.get(this.#folders.machineOf(path)) as FolderHost;
     return [...folderCalls(ownerOf, this.#folders.openFiles), taskThreads(ownerOf)];

@@ -24,4 +24,9 @@ export const REPEAT_BUGS: readonly PlantedBug[] = [
     find: '    this.#rememberRequest(reader, "", keep(ownIndex, { error: note }));\n',
     replace: "",
   }),
+  bug("forgotten_id_is_new", "an id that may have been forgotten is refused (rule X3)", {
+    in: "src/state_machine/system_tables/recent_ids.ts",
+    find: 'limitMs) ? "forgotten" : undefined',
+    replace: "limitMs) ? undefined : undefined",
+  }),
 ];
