@@ -25,7 +25,7 @@ async function upload(url: string, text: string, key: string): Promise<string> {
   return await (await fetch(url, { method: "POST", headers, body })).text();
 }
 
-Deno.test("After its id is forgotten, a request has its true outcome, or an unknown one", async () => {
+Deno.test("After its id is forgotten, a request has its true outcome, or an unknown one", async (test) => {
   await using cluster = await TestCluster.start(3, {
     flags: STEADY_LEADER,
     flagsOf: (number) => number === 2 ? ["--http-threads=2"] : [],
@@ -53,10 +53,14 @@ Deno.test("After its id is forgotten, a request has its true outcome, or an unkn
   }
 
   const [executed, piped] = await uploads;
-  match(executed, /"rows_affected":1/);
-  match(piped, /"affected_row_count":1/);
-  deepStrictEqual(summaryOf(await pipeline(node, ["ROLLBACK"], committed)), ["OUTCOME_UNKNOWN"]);
-  deepStrictEqual(summaryOf(await pipeline(node, ["ROLLBACK"], idle)), ["ok"]);
+  await test.step("a slow upload is applied", () => {
+    match(executed, /"rows_affected":1/);
+    match(piped, /"affected_row_count":1/);
+  });
+  await test.step("a late ROLLBACK succeeds only if there was no COMMIT", async () => {
+    deepStrictEqual(summaryOf(await pipeline(node, ["ROLLBACK"], committed)), ["OUTCOME_UNKNOWN"]);
+    deepStrictEqual(summaryOf(await pipeline(node, ["ROLLBACK"], idle)), ["ok"]);
+  });
   const sql = "SELECT group_concat(a ORDER BY a) FROM t";
   strictEqual(await values(leader, sql, "strong"), '[["committed,execute,pipeline,repeated"]]');
 });

@@ -20,7 +20,11 @@ async function execute(
   headers: Record<string, string>,
 ): Promise<string> {
   const body = JSON.stringify([sql]);
-  const response = await fetch(`${url}/db/execute`, { method: "POST", headers, body });
+  const response = await fetch(`${url}/db/execute`, {
+    method: "POST",
+    headers: { ...headers, "content-type": "application/json" },
+    body,
+  });
   return `${response.status} ${await response.text()}`;
 }
 
