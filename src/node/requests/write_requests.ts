@@ -163,7 +163,13 @@ export class WriteRequests {
     }
     // A refusal is not recorded, so that the client can try again with the same key.
     const requestId = { id: `${key}:${user}`, sinceMs: 0, isFirst: true };
-    return await this.propose(payload, { ...request, requestId });
+    try {
+      return await this.propose(payload, { ...request, requestId });
+    } catch (error) {
+      if (!hasReason(error, "locked")) throw error;
+      const found = await unlessFailed(this.lookUp(requestId, request));
+      throw found?.kind === "none" ? error : inDoubt(error);
+    }
   }
 
   /** Proposes an encoded command, locally or through the leader. */
@@ -221,12 +227,14 @@ export class WriteRequests {
     const found = error.code === "not_leader"
       ? undefined
       : await unlessFailed(this.lookUp({ ...request.requestId, note: error.message }, request));
-    if (found?.kind === "applied") return { results: found.text, raftIndex: found.index };
+    // A lookup does not compare the requests, and an application may have used its own key for another.
+    if (found?.kind === "applied" && request.requestId.sinceMs > 0) {
+      return { results: found.text, raftIndex: found.index };
+    }
     if (found?.kind === "failed" || found?.kind === "tooLarge" && error.code === "conflict") {
       return error;
     }
-    const message = `${error.message}; an earlier attempt of this request may have been applied`;
-    return new OperatingError("outcome_unknown", message, { cause: error });
+    return inDoubt(error);
   }
 
   #send(active: ActiveWrite, request: ProposedRequest): Promise<DatabaseResponse> {
@@ -298,6 +306,11 @@ export class WriteRequests {
       () => writes.write(payload, format),
     );
   }
+}
+
+function inDoubt(refusal: OperatingError): OperatingError {
+  const message = `${refusal.message}; an earlier attempt of this request may have been applied`;
+  return new OperatingError("outcome_unknown", message, { cause: refusal });
 }
 
 function isFinal({ code, message }: OperatingError): boolean {

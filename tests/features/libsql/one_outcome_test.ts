@@ -235,3 +235,30 @@ Deno.test("A leader without a majority does not report a transaction as canceled
   const response = await fetch(`${leader.node.url}/activity/${id}`, { method: "DELETE" });
   match(`${response.status} ${await response.text()}`, /^409 .*Cannot cancel/);
 });
+
+Deno.test("A write that finds the lock taken speaks for no other use of its key", async () => {
+  await using cluster = await TestCluster.start(1, { flags: [NEVER_IDLE] });
+  const first = await cluster.leader();
+  const { node } = first;
+  const insert = (key: string) =>
+    execute(node, `INSERT INTO t VALUES('${key}')`, { "idempotency-key": key });
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
+  const heard = await insert("applied");
+  await pipeline(node, ["INSERT INTO t VALUES(1)"], { key: "reused" });
+
+  const holder = await pipeline(node, ["BEGIN IMMEDIATE"]);
+  const [repeated, refused, reused] = await Promise.all([
+    insert("applied"),
+    insert("refused"),
+    pipeline(node, ["INSERT INTO t VALUES(2)"], { key: "reused" }),
+  ]);
+  await pipeline(node, ["COMMIT"], holder);
+  deepStrictEqual(
+    [/may have been applied/.test(repeated), refused.slice(0, 22), summaryOf(reused)],
+    [true, "503 database is locked", ["OUTCOME_UNKNOWN"]],
+  );
+
+  strictEqual(await insert("applied"), heard);
+  match(await insert("refused"), /"rows_affected":1/);
+  deepStrictEqual(summaryOf(await pipeline(node, [COUNT])), ["3"]);
+});
