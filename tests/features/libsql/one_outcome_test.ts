@@ -111,6 +111,17 @@ for (const database of ["", "/d/named"]) {
       }
     });
 
+    await step("a request with the key of another never gets its rows", async () => {
+      for (const key of [crypto.randomUUID(), await timedKey(leader)]) {
+        await pipeline(leader, ["SELECT 'secret'", "DELETE FROM t"], { key });
+        for (const before of [["SELECT 'own'"], []]) {
+          const reply = await pipeline(follower, [...before, "INSERT INTO t VALUES(1)"], { key });
+          deepStrictEqual(summaryOf(reply), [...before.map(() => "KEY_REUSED"), "KEY_REUSED"]);
+        }
+      }
+      deepStrictEqual(await run(COUNT), ["0"]);
+    });
+
     await step("a late copy of a transaction that has changed nothing has no effect", async () => {
       const whole = ["BEGIN IMMEDIATE", CLAIM, "COMMIT"];
       const key = await timedKey(leader);

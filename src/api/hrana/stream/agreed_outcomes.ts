@@ -3,8 +3,12 @@
  * has no entry, so one is made for it if a write follows: otherwise a repeat would read what that write has
  * left, and a condition could take both of its branches.
  */
+import { hash } from "node:crypto";
 import { receivedError } from "../../../base/errors/error_reasons.ts";
 import { OperatingError } from "../../../base/errors/errors.ts";
+import type { Statement } from "../../../command/command.ts";
+import { encodeForwardedRead } from "../../../command/hrana/peer_json.ts";
+import { keyReused } from "../../../command/verdict.ts";
 import type { Lookup } from "../../../node/ports/clients.ts";
 import { mayHaveCommitted, requestError, RESULT_LOST } from "../protocol/errors.ts";
 import { type Failure, failure, type Outcome } from "../protocol/response.ts";
@@ -18,6 +22,8 @@ const LOST = failure({
   code: RESULT_LOST,
 });
 
+const REUSED = failure({ message: keyReused().reason.message, code: "KEY_REUSED" });
+
 export interface Agreement {
   readonly outcomes: readonly Outcome[];
   /** Set if attempts may differ. The later writes of this one then get this error. */
@@ -26,7 +32,8 @@ export interface Agreement {
 
 export async function agreeOn(
   outcomes: readonly Outcome[],
-  { refusal, isFirst, nonce, lookUp }: {
+  { statements, refusal, isFirst, nonce, lookUp }: {
+    readonly statements: readonly Statement[];
     /** The error that has ended the outcomes, unless it is one of SQL. */
     readonly refusal: OperatingError | undefined;
     readonly isFirst: boolean;
@@ -38,7 +45,7 @@ export async function agreeOn(
   const last = outcomes.at(-1);
   if (last?.kind === "error" && mayHaveCommitted(last.error)) return { outcomes, doubt: last };
   // A refused write is stored as its message, which is what another attempt of the write then gets.
-  const note = refusal?.message ?? noteOf(outcomes, nonce);
+  const note = refusal?.message ?? noteOf(outcomes, { nonce, request: hashOf(statements) });
   let found: Lookup;
   try {
     found = await lookUp(note);
@@ -50,20 +57,34 @@ export async function agreeOn(
   }
   if (found.kind !== "failed") return inDoubt(LOST);
   // A statement that no longer compiles is sent as a write, and gets the note of a read as its error.
-  const isOfRead = found.text.startsWith('{"nonce"');
+  const isOfRead = isNoteOfRead(found.text);
   if (found.text === note && !(isOfRead && refusal)) return { outcomes };
   if (!isOfRead) {
     return { outcomes: [failure(requestError(receivedError("internal", found.text)))] };
   }
-  const stored = JSON.parse(found.text).outcomes;
-  return stored === undefined ? inDoubt(LOST) : { outcomes: stored };
+  const stored = JSON.parse(found.text);
+  if (stored.request !== hashOf(statements)) return inDoubt(REUSED);
+  return stored.outcomes === undefined ? inDoubt(LOST) : { outcomes: stored.outcomes };
+}
+
+/** A write gets it as its error, if a read has had its id. */
+export function isNoteOfRead(text: string): boolean {
+  return text.startsWith('{"nonce"');
+}
+
+function hashOf(statements: readonly Statement[]): string {
+  const text = encodeForwardedRead({ kind: "parsed", statements, connection: undefined });
+  return hash("sha256", text, "base64url");
 }
 
 function inDoubt(doubt: Failure): Agreement {
   return { outcomes: [doubt], doubt };
 }
 
-function noteOf(outcomes: readonly Outcome[], nonce: string): string {
+function noteOf(
+  outcomes: readonly Outcome[],
+  { nonce, request }: Record<"nonce" | "request", string>,
+): string {
   const sizeOf = (each: Outcome): number =>
     each.kind === "error"
       ? 0
@@ -71,5 +92,5 @@ function noteOf(outcomes: readonly Outcome[], nonce: string): string {
       ? Infinity
       : each.rows.reduce((sum, row) => sum + row.length, 0);
   const isSmall = outcomes.reduce((sum, each) => sum + sizeOf(each), 0) <= NOTE_CHARACTERS_MAX;
-  return JSON.stringify({ nonce, outcomes: isSmall ? outcomes : undefined });
+  return JSON.stringify({ nonce, request, outcomes: isSmall ? outcomes : undefined });
 }

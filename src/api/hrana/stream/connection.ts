@@ -40,7 +40,7 @@ import {
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { type Failure, failure, type Outcome, type StreamResult } from "../protocol/response.ts";
 import { type Caller, type CallerOptions, connectionLost, tooLarge } from "./caller.ts";
-import { agreeOn } from "./agreed_outcomes.ts";
+import { agreeOn, isNoteOfRead } from "./agreed_outcomes.ts";
 import { type RowBytes, RowSplitter } from "./row_splitter.ts";
 import { writesIn } from "./control.ts";
 import type { CursorStep } from "./cursor.ts";
@@ -157,10 +157,12 @@ export class HranaConnection {
     const options = isStored ? { ...given, isStored } : given;
     const id = this.#begin(caller);
     const outcomes = new Outcomes(stmts, caller, clock);
+    let body: ParsedRequest | undefined;
     try {
       // After the large results of one write, no other begins.
       caller.assertSpace(0, outcomes);
-      const { results, raftIndex } = await this.#send(id, await this.bodyOf(stmts), options);
+      body = await this.bodyOf(stmts);
+      const { results, raftIndex } = await this.#send(id, body, options);
       outcomes.isWritten = raftIndex > 0;
       const isLarge = typeof results !== "string" || results.length > PIECE_CHARACTERS;
       if (isLarge) await this.#readLarge(results, outcomes, options);
@@ -168,10 +170,11 @@ export class HranaConnection {
     } catch (error) {
       if (!isStatementFailure(error)) throw error;
       const list = [...outcomes.list.slice(0, stmts.length - 1), failure(requestError(error))];
-      return isStored ? await this.#agree(list, caller, error) : list;
+      const needsLog = isStored || caller.attempt !== undefined && isNoteOfRead(error.message);
+      return needsLog ? await this.#agree(list, caller, { body, refusal: error }) : list;
     }
     return isStored && !outcomes.isWritten
-      ? await this.#agree(outcomes.list, caller)
+      ? await this.#agree(outcomes.list, caller, { body })
       : outcomes.list;
   }
 
@@ -287,14 +290,18 @@ export class HranaConnection {
   async #agree(
     own: readonly Outcome[],
     caller: Caller,
-    refusal?: OperatingError,
+    { body, refusal }: {
+      readonly body: ParsedRequest | undefined;
+      readonly refusal?: OperatingError;
+    },
   ): Promise<readonly Outcome[]> {
     const { database, entropy } = this.#options;
     const { isFirst = false, ...id } = this.#requestIdOf(caller) as AttemptId;
     const client = { database: caller.database?.id, credentials: caller.credentials };
     const lookUp = (note: string): Promise<Lookup> => database.lookUp({ ...id, note }, client);
     const nonce = entropy.bytes(8).toHex();
-    const { outcomes, doubt } = await agreeOn(own, { refusal, isFirst, nonce, lookUp });
+    const statements = body?.statements ?? [];
+    const { outcomes, doubt } = await agreeOn(own, { statements, refusal, isFirst, nonce, lookUp });
     caller.doubt ??= doubt;
     return outcomes;
   }
