@@ -4,6 +4,7 @@ import {
   eventually,
   get,
   type Member,
+  metric,
   mustExecute,
   STEADY_LEADER,
   TestCluster,
@@ -224,6 +225,22 @@ for (const database of ["", "/d/named"]) {
       }
       deepStrictEqual(await run(COUNT), ["0"]);
     });
+
+    await step(
+      "transactions that only read take no entries, which would restart a writer",
+      async () => {
+        const before = await metric(first, "dust_raft_commit_index");
+        for (let round = 0; round < 10; round++) {
+          const send = async (sql: string[], baton?: string | null) =>
+            await pipeline(follower, sql, { baton, key: await timedKey(leader) });
+          deepStrictEqual(summaryOf(await send(["BEGIN", COUNT, "COMMIT"])), ["ok", "0", "ok"]);
+          const { baton } = await send(["BEGIN", COUNT]);
+          deepStrictEqual(summaryOf(await send(["COMMIT"], baton)), ["ok"]);
+        }
+        // The leader has a few entries of its own.
+        ok(await metric(first, "dust_raft_commit_index") < before + 10);
+      },
+    );
 
     await step("a key with a time in the future is refused", async () => {
       const key = `dust-${Date.now() + 5 * 60_000}-early`;
