@@ -81,7 +81,6 @@ interface Opened {
   readonly cached: ConnectionCache<Reader>;
   readonly cells: Int32Array<SharedArrayBuffer>;
   readonly gate: ReadGate;
-  /** SQLite's memory limit for one request. */
 }
 
 /** Collects results until the end of their batch. */
