@@ -22,7 +22,7 @@ export class SharedThread<Run extends (job: never) => unknown> {
     return this.#thread.use((thread) => thread.call("run", job));
   }
 
-  endIdle(): void {
-    this.#thread.endIdle();
+  endAll(): void {
+    this.#thread.endAll();
   }
 }

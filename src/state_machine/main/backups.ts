@@ -166,7 +166,7 @@ export class Backups {
 
   /** Ends the thread that waits for more work. */
   close(): void {
-    this.#shared.endIdle();
+    this.#shared.endAll();
   }
 
   /** @returns the path of the result. */

@@ -309,7 +309,7 @@ export class StateMachine implements StateMachinePort {
   }
 
   async #release(options: { readonly isClean: boolean }): Promise<void> {
-    await this.#current.threads.close(options);
+    await this.#current.database.close(options);
     this.loads.close();
     this.#backups.close();
     this.#current.spill.release();

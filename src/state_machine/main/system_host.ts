@@ -85,14 +85,14 @@ async function startThreads(
   });
   const snapshots = new ReadSnapshots({ pool, gate: readGate, clock });
   const comparisons = hasRowDigest(library) && live.replay === undefined
-    ? new Comparisons({ ...file, onDamage, onFatal })
+    ? new Comparisons({ ...file, clock, onDamage, onFatal })
     : undefined;
   const scans = new StateScans({
     library: location,
     gate,
     cacheBytes,
     extensions: extensions.list,
-  });
+  }, clock);
   const isPossible = allowsShortReads(library, extensions.list);
   // Raft must not wait for a disk.
   const isCachedOnly = !live.isRam;
@@ -146,7 +146,7 @@ async function startThreads(
       );
     },
     close: async ({ isClean }) => {
-      options.copies.endIdle();
+      options.copies.endAll();
       await shortReads.close();
       await outsideReaders?.close();
       snapshots.close();

@@ -201,9 +201,6 @@ export const READ_GATE_MS_MAX = 3_000;
 /** Batches in flight per reader thread: one runs while the next waits. */
 export const READER_BATCHES_IN_FLIGHT_MAX = 2;
 
-/** An extra reader thread is stopped after being idle for this long. */
-export const READER_IDLE_MS_MAX = 10_000;
-
 /**
  * Share of the process's memory limit that an in-memory database may use. tmpfs may be larger than
  * that limit; past it the kernel kills the process, and the next one too, which finds the same

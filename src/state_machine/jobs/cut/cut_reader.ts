@@ -51,7 +51,7 @@ export interface CutService<Job, Result> {
   /** @returns whether all files are read. */
   stepCut(_: undefined): boolean;
   finishCut(_: undefined): Promise<FinishedCut<Result>>;
-  /** Closes the files that are still open. */
+  /** Closes the files that are still open, and forgets the cut. */
   endCut(_: undefined): void;
 }
 
@@ -83,7 +83,7 @@ function beginRead(library: Library, file: DatabaseFile, index: number): PinnedF
   return { id, path, connection, record, [Symbol.dispose]: () => connection.close() };
 }
 
-/** A thread makes one cut. */
+/** A thread makes one cut at a time. */
 export function cutService<Job extends CutJob, Part, Result>(
   work: CutWork<Job, Part, Result>,
   nowMs: () => number,
@@ -151,6 +151,10 @@ export function cutService<Job extends CutJob, Part, Result>(
       visitFiles(files, leaveOut, (file) => work.check?.(file, parts.get(file.id) as Part, job));
       return { result: await work.finish(parts, job), damages };
     },
-    endCut: () => begun.forEach((reading) => reading.return()),
+    endCut: () => {
+      for (const reading of begun) reading.return();
+      for (const collection of [waiting, begun, parts]) collection.clear();
+      [current, damages.length] = [undefined, 0];
+    },
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Worker thread for one integrity scan. It reads all tables and indexes of some state files, then
- * exits. The scan is throttled and uses one read transaction per table. If the writer is waiting
+ * Worker thread for integrity scans, each of which reads all tables and indexes of some state
+ * files. A scan is throttled and uses one read transaction per table. If the writer is waiting
  * for readers because of the WAL size limit (D3), the scan abandons the current table and retries
  * it later. For a durable copy, the file checksum is verified first.
  */

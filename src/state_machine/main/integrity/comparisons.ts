@@ -13,10 +13,12 @@ import { KIND, kindByteOf } from "../../../command/command_format.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { StateDigest } from "../../../node/ports/integrity.ts";
 import type { LogEntry } from "../../../node/ports/log.ts";
+import type { Clock } from "../../../base/os/clock.ts";
+import { ReusedThread } from "../../../base/os/deno_reused_thread.ts";
 import { WorkerThread } from "../../../base/os/deno_worker_thread.ts";
 import type { LibraryLocation } from "../../../sqlite/library_location.ts";
 import type { DatabaseFile } from "../../shared/files/catalog_paths.ts";
-import type { CutJob } from "../../jobs/cut/cut_reader.ts";
+import type { CutJob, CutService } from "../../jobs/cut/cut_reader.ts";
 import { Cut, type Cuts } from "./cuts.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
 import { combineDigests, type Digest } from "../../shared/combined_digest.ts";
@@ -37,6 +39,7 @@ export interface ComparisonsOptions {
   readonly path: string;
   /** Shared memory of the read gate (shared/connections/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
+  readonly clock: Clock;
   readonly onDamage?: (damage: FileDamage) => void;
   readonly onFatal: (error: unknown) => void;
 }
@@ -55,9 +58,11 @@ export class Comparisons {
   #newest: Running | undefined;
   /** The cuts for checks of all rows, and their ends. */
   readonly #cuts = new Map<Cut<CutJob, Digest>, Promise<unknown>>();
+  readonly #cutThreads: ReusedThread<CutService<CutJob, Digest>>;
 
   constructor(options: ComparisonsOptions) {
     this.#options = options;
+    this.#cutThreads = new ReusedThread(DIGEST_WORKER, options.clock);
   }
 
   /**
@@ -111,12 +116,13 @@ export class Comparisons {
     using thread = this.#thread;
     this.#thread = undefined;
     this.#abortCuts();
+    this.#cutThreads.endAll();
     await Promise.all([thread?.call("close", undefined), ...this.#cuts.values()]);
   }
 
   #beginCut(index: number, { files, cuts }: Databases): Promise<Digest | undefined> {
     const { location: library, gate } = this.#options;
-    const cut = new Cut<CutJob, Digest>(DIGEST_WORKER, cuts);
+    const cut = new Cut(this.#cutThreads, cuts);
     const digest = digestOfCut(cut, { library, gate, index, files }, this.#options).finally(() =>
       this.#cuts.delete(cut)
     );

@@ -208,6 +208,7 @@ class ComparisonsTest implements Disposable {
       location: testLibraryLocation(),
       path,
       gate,
+      clock: new DenoClock(),
       onFatal: (error) => {
         throw error;
       },

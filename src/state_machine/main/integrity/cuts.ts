@@ -6,7 +6,8 @@ import { decodeCommand } from "../../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { LogEntry } from "../../../node/ports/log.ts";
-import { WorkerThread } from "../../../base/os/deno_worker_thread.ts";
+import type { ReusedThread } from "../../../base/os/deno_reused_thread.ts";
+import type { WorkerThread } from "../../../base/os/deno_worker_thread.ts";
 import type { CutJob, CutService, FinishedCut } from "../../jobs/cut/cut_reader.ts";
 
 /** The cuts in progress. */
@@ -34,17 +35,18 @@ function touchedDatabase(payload: Uint8Array): number {
   return command?.kind === "drop_database" ? command.id : databaseOf(payload);
 }
 
-/** Owns its thread. */
+/** Has a thread to itself. */
 export class Cut<Job extends CutJob, Result> implements AsyncDisposable {
   readonly #cuts: Cuts;
+  readonly #threads: ReusedThread<CutService<Job, Result>>;
   readonly #thread: WorkerThread<CutService<Job, Result>>;
   #unpinned = new Set<number>();
   #failure: { readonly error: unknown } | undefined;
 
-  /** @param source the entry point of a thread with `cutService`. */
-  constructor(source: URL, cuts: Cuts) {
+  constructor(threads: ReusedThread<CutService<Job, Result>>, cuts: Cuts) {
     this.#cuts = cuts;
-    this.#thread = new WorkerThread(source);
+    this.#threads = threads;
+    this.#thread = threads.begin();
   }
 
   /** Spares the writes the time that a thread takes to start. */
@@ -81,7 +83,6 @@ export class Cut<Job extends CutJob, Result> implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#cuts.running.delete(this);
-    using thread = this.#thread;
-    await thread.call("endCut", undefined);
+    await this.#threads.finish(this.#thread, (thread) => thread.call("endCut", undefined));
   }
 }

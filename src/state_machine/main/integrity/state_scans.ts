@@ -1,11 +1,11 @@
-/**
- * Runs integrity scans of state files, one at a time, each on its own thread
- * (state_scan_worker.ts).
- */
-import { runOnThread } from "../../../base/os/deno_worker_thread.ts";
+/** Runs integrity scans of state files, one at a time, on a thread of their own (state_scan_worker.ts). */
+import type { Clock } from "../../../base/os/clock.ts";
+import { SharedThread } from "../../../base/os/deno_shared_thread.ts";
 import type { DatabaseFile } from "../../shared/files/catalog_paths.ts";
 import type { GenerationPlace } from "../../shared/files/state_folders.ts";
 import type { scan, ScannedFile, ScanRequest } from "../../jobs/integrity/state_scan_worker.ts";
+
+const SCAN_WORKER = new URL("../../jobs/integrity/state_scan_worker.ts", import.meta.url);
 
 const STOPPED = 1;
 
@@ -14,12 +14,14 @@ export type StateScansOptions = Omit<ScanRequest, "files" | "copy" | "stop">;
 /** One instance per live file, on the main thread. */
 export class StateScans {
   readonly #options: StateScansOptions;
+  readonly #thread: SharedThread<typeof scan>;
   readonly #stop = new Int32Array(new SharedArrayBuffer(8));
   #running: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
-  constructor(options: StateScansOptions) {
+  constructor(options: StateScansOptions, clock: Clock) {
     this.#options = options;
+    this.#thread = new SharedThread(SCAN_WORKER, clock);
   }
 
   /**
@@ -35,8 +37,7 @@ export class StateScans {
     if (this.#isClosed) return [];
     Atomics.store(this.#stop, 0, 0);
     const request = { ...this.#options, files, copy, stop: this.#stop.buffer };
-    const source = new URL("../../jobs/integrity/state_scan_worker.ts", import.meta.url);
-    const scanned = runOnThread<typeof scan>(source, request);
+    const scanned = this.#thread.runAlone(request);
     this.#running = Promise.allSettled([scanned]);
     return await scanned;
   }
@@ -53,6 +54,7 @@ export class StateScans {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.cancel();
+    this.#thread.endAll();
     await this.#running;
   }
 }

@@ -123,7 +123,7 @@ export class CurrentDatabase {
   async #switch(change: () => Promise<Partial<LiveState>>): Promise<void> {
     const { host, pending, named, onSwitched } = this.#options;
     await this.database.finishWork();
-    const catalog = await this.threads.close({ isClean: true });
+    const catalog = await this.database.close({ isClean: true });
     const live = { ...this.live, catalog, record: undefined, ...await change() };
     const threads = await host.startThreads(live, pending, named.onDamage);
     this.database = new OpenDatabase({ ...this.#options, live, threads });

@@ -13,10 +13,12 @@ import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import type { SkipPoint } from "../../../node/ports/snapshots.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { claim, COPIES, release } from "../../../base/os/deno_memory_budget.ts";
+import { ReusedThread } from "../../../base/os/deno_reused_thread.ts";
 import type { CatalogRecord } from "../../catalog/catalog.ts";
 import type { NamedDatabases } from "../catalog/named_databases.ts";
 import type { CutTarget, ExportedCut } from "../../catalog/cut_target.ts";
 import { Cut, Cuts } from "../integrity/cuts.ts";
+import type { CutService } from "../../jobs/cut/cut_reader.ts";
 import type { ExportJob } from "../../jobs/copy/exported_cut.ts";
 import { DamagedFile, damageIn, staleFileText } from "../../shared/files/file_damage.ts";
 import { Gate } from "./gate.ts";
@@ -64,6 +66,7 @@ export class OpenDatabase {
   /** Copies of the file that are in progress. */
   readonly #copies = new Set<Promise<unknown>>();
   readonly #cuts = new Cuts();
+  readonly #cutThreads: ReusedThread<CutService<ExportJob, readonly SkipPoint[]>>;
   /** The last outcome of `#applyAlone`, while it is pending. A later reply can arrive with it, and must not overtake it. */
   #lastAlone: Promise<ApplyOutcome> | undefined;
 
@@ -71,6 +74,7 @@ export class OpenDatabase {
     this.#options = options;
     this.live = options.live;
     this.threads = options.threads;
+    this.#cutThreads = new ReusedThread(COPY_WORKER, options.clock);
   }
 
   get isCopying(): boolean {
@@ -219,7 +223,7 @@ export class OpenDatabase {
   ): Promise<ExportedCut> {
     const { named } = this.#options;
     try {
-      await using cut = new Cut<ExportJob, readonly SkipPoint[]>(COPY_WORKER, this.#cuts);
+      await using cut = new Cut(this.#cutThreads, this.#cuts);
       await cut.untilStarted();
       const job = await this.#betweenBatches(async () => {
         const catalog = await this.captureCatalog(pending);
@@ -297,5 +301,11 @@ export class OpenDatabase {
   async finishReads(): Promise<void> {
     await this.threads.shortReads.finish();
     await this.threads.pool.finish();
+  }
+
+  /** @see Threads.close */
+  close(options: { readonly isClean: boolean }): Promise<CatalogRecord | undefined> {
+    this.#cutThreads.endAll();
+    return this.threads.close(options);
   }
 }

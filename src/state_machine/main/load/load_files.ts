@@ -301,8 +301,8 @@ export class LoadFiles implements LoadPort {
   }
 
   close(): void {
-    this.#threads.endIdle();
-    this.#installs.endIdle();
+    this.#threads.endAll();
+    this.#installs.endAll();
   }
 
   async install(entry: ApplyEntry, name: string): Promise<Installed> {

@@ -23,6 +23,7 @@ import {
   scaledLimit,
   threadsAffordable,
 } from "../../../base/os/deno_memory_budget.ts";
+import { IdleLimit } from "../../../base/os/idle_limit.ts";
 import { OperatingError } from "../../../base/errors/errors.ts";
 import { InFlightMap } from "../../../base/collections/in_flight_map.ts";
 import { requestFailure } from "../../../base/errors/internal_errors.ts";
@@ -49,7 +50,6 @@ import {
   QUERY_WAIT_MS_MAX,
   READER_BATCHES_IN_FLIGHT_MAX,
   READER_BLOCKED_MS,
-  READER_IDLE_MS_MAX,
   READERS_EXTRA_MAX,
   READS_FINISH_MS_MAX,
   RESERVED_MS_MAX,
@@ -93,6 +93,7 @@ export class ReaderPool {
   readonly #threads: ReaderThread[] = [];
   readonly #holders: ReaderThread[] = [];
   /** The thread that is reserved for databases without a long query; at most one. */
+  readonly #idleLimit = new IdleLimit();
   readonly #reserved: ReaderThread[] = [];
   #hasNamed = false;
   readonly #batchSizer = new QueryBatchSizer();
@@ -721,15 +722,16 @@ export class ReaderPool {
     }
   }
 
-  /** Ends an idle thread, which holds 12 MB. The last one stays, since a start takes 0.1 s. */
+  /** Ends an idle thread. The last one stays, since a start takes 0.1 s. */
   #retire(nowMs: number): void {
     if (this.#hasWaiting) return;
     const group = this.#threads.length > 1 ? this.#threads : this.#reserved;
     const index = group.findIndex(({ idleSinceMs }) =>
-      idleSinceMs !== undefined && nowMs - idleSinceMs > READER_IDLE_MS_MAX
+      idleSinceMs !== undefined && nowMs - idleSinceMs > this.#idleLimit.ms
     );
-    const [thread] = index < 0 ? [] : group.splice(index, 1);
-    thread?.close().then(undefined, this.#options.onFatal);
+    if (index < 0) return;
+    this.#idleLimit.onReached();
+    group.splice(index, 1)[0]?.close().then(undefined, this.#options.onFatal);
   }
 }
 

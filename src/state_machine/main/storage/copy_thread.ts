@@ -31,12 +31,11 @@ export class CopyThreads {
   run(request: CopyRequest): Promise<CopiedState> {
     const isBackup = request.to === "file" && request.begun !== undefined;
     const mayShare = isBackup || request.to === "member" || request.to === "check";
-    if (!mayShare) return copyOnThread(request);
-    const isSmall = liveFileBytes(request.from) <= SHARED_BYTES_MAX;
-    return isSmall ? this.#shared.run(request) : this.#shared.runAlone(request);
+    const takesTurns = mayShare && liveFileBytes(request.from) <= SHARED_BYTES_MAX;
+    return takesTurns ? this.#shared.run(request) : this.#shared.runAlone(request);
   }
 
-  endIdle(): void {
-    this.#shared.endIdle();
+  endAll(): void {
+    this.#shared.endAll();
   }
 }
