@@ -49,6 +49,12 @@ const SPARE_SHARE = { entry: 1 / 2, query: 1 / 4 } as const;
 /** A thread collects its garbage after it has handled this share of the memory. */
 const GARBAGE_SHARE = 1 / 64;
 
+/**
+ * The pause between the collections of a thread that lacks memory. Unless its known garbage could make the
+ * room, it is a multiple of the last one's duration: they hold up the work that would free the memory.
+ */
+const COLLECTION_PAUSE = { msMin: 200, factor: 20 } as const;
+
 /** The wait for memory. It is short if no work is running that would free some. */
 const WAIT_MS = { poll: 20, idle: 2_000 } as const;
 
@@ -61,7 +67,7 @@ let cells = new Int32Array(new SharedArrayBuffer(4 * Object.keys(CELL).length));
 
 let limitBytes: number | undefined;
 let countedBytes = 0;
-let collectedMs = -Infinity;
+let collected = { atMs: -Infinity, durationMs: 0 };
 let isCollectionDue = false;
 
 function memoryBytes(): number {
@@ -128,8 +134,10 @@ export function countLarge(bytes: number): void {
 
 function collect(): void {
   countedBytes = 0;
+  const startedMs = performance.now();
   collectAllGarbage();
-  collectedMs = performance.now();
+  const atMs = performance.now();
+  collected = { atMs, durationMs: atMs - startedMs };
 }
 
 function freeBytes(): number {
@@ -140,8 +148,11 @@ function freeBytes(): number {
 
 /** Whether this much is free now. */
 export function hasRoom(bytes: number): boolean {
-  if (freeBytes() >= bytes) return true;
-  if (performance.now() - collectedMs < 10 * WAIT_MS.poll) return false;
+  const missingBytes = bytes - freeBytes();
+  if (missingBytes <= 0) return true;
+  const mayHelp = isCollectionDue || countedBytes * COPIES.body >= missingBytes;
+  const pauseMs = mayHelp ? 0 : collected.durationMs * COLLECTION_PAUSE.factor;
+  if (performance.now() - collected.atMs < Math.max(pauseMs, COLLECTION_PAUSE.msMin)) return false;
   collect();
   return freeBytes() >= bytes;
 }
