@@ -1,4 +1,6 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { type ErrorCode, OperatingError } from "../../base/errors/errors.ts";
 import { nodeId } from "../../base/names/ids.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
@@ -215,6 +217,36 @@ const READ: ForwardRequest = {
   credentials: undefined,
   hops: 0,
 };
+
+Deno.test("PeerNetwork.call() sends most of a megabyte without waiting for a round trip", async () => {
+  await using networks = new TestNetworks();
+  const sizes: number[] = [];
+  const [one, two] = await pair(networks, (request) => {
+    if (request.kind === "forward") sizes.push(request.body.length);
+    return Promise.resolve({ kind: "forward", answer: { results: "[]", raftIndex: 0 } });
+  });
+  const upstreams: Socket[] = [];
+  const proxy = createServer((socket) => {
+    const upstream = connect(Number(two.peer.address.split(":").at(-1)), "127.0.0.1");
+    upstreams.push(upstream);
+    for (const each of [socket, upstream]) {
+      each.on("error", () => each.destroy()).on("close", () => socket.destroy());
+    }
+    socket.pipe(upstream).pipe(socket);
+  }).listen(0, "127.0.0.1");
+  await once(proxy, "listening");
+  const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  try {
+    await one.network.call(address, forward(new Uint8Array(1)), WAIT);
+    // From now on, nothing comes back.
+    for (const upstream of upstreams) upstream.unpipe();
+    await rejects(one.network.call(address, forward(new Uint8Array(900_000)), SOON_OVER));
+    await until(() => sizes.includes(900_000), "the whole request");
+  } finally {
+    for (const upstream of upstreams) upstream.destroy();
+    proxy.close();
+  }
+});
 
 Deno.test("PeerNetwork.call(): the timeout applies to each part, not to the whole of a long response", async () => {
   await using networks = new TestNetworks();
