@@ -5,6 +5,8 @@
  * the second and the last quarter. One of them has its database on disk, and the other in memory.
  *
  *   TEST_EXECUTABLE=./dust deno run -A tests/benchmarks/year.ts [--rounds 800]
+ *
+ * SIGUSR2 ends it early, with a report on the rounds so far.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -118,11 +120,15 @@ function takeSample(): Record<string, number> {
 const events = new YearEvents(cluster, production);
 const clients = [sendRequests(first, ""), sendRequests(second, "/d/busy")];
 let round = 0;
-const quarterNow = () => Math.floor(4 * round / rounds);
-const sampler = new Sampler(() => ({ quarter: quarterNow(), figures: takeSample() }), SAMPLE_MS);
+let isCut = false;
+Deno.addSignalListener("SIGUSR2", () => isCut = true);
+const sampler = new Sampler(() => ({ round, figures: takeSample() }), SAMPLE_MS);
 let samples: ReturnType<typeof sampler.stop>;
 try {
-  for (; round < rounds; round++) await events.runRound();
+  for (; round < rounds && !isCut; round++) await events.runRound();
+} catch (error) {
+  const logs = cluster.members.map(({ name, node }) => `${name}:\n${node.log().slice(-4000)}`);
+  throw new Error(`Round ${round} has failed\n${logs.join("\n")}`, { cause: error });
 } finally {
   samples = sampler.stop();
   isOver = true;
@@ -133,6 +139,7 @@ const total = async (name: string) => await metric(first, name) + await metric(s
 const logged = (text: string) =>
   lasting.reduce((sum, { node }) => sum + node.log().split(text).length - 1, 0);
 const counts = {
+  "Rounds": round,
   ...events.counts,
   "Snapshots": await total("dust_snapshots_total"),
   "Automatic backups": await total('dust_auto_backups_total{outcome="saved"}'),
@@ -151,7 +158,7 @@ const grown: string[] = [];
 printRow("Mean", "First quarter", "Second", "Third", "Last", "Growth");
 for (const name of Object.keys(takeSample())) {
   const means = [0, 1, 2, 3].map((quarter) => {
-    const own = samples.filter((sample) => sample.quarter === quarter);
+    const own = samples.filter((sample) => Math.floor(4 * sample.round / round) === quarter);
     return own.reduce((sum, { figures }) => sum + Number(figures[name]), 0) / own.length;
   });
   const [, before = NaN, , after = NaN] = means;
@@ -160,5 +167,5 @@ for (const name of Object.keys(takeSample())) {
   const percent = after === before ? 0 : 100 * (after / before - 1);
   printRow(name, ...means.map((mean) => mean.toFixed(1)), `${percent.toFixed(1)}%`);
 }
-for (const [name, count] of Object.entries(counts)) ok(count >= rounds / 2, `Too few: ${name}`);
+for (const [name, count] of Object.entries(counts)) ok(count >= round / 2, `Too few: ${name}`);
 deepStrictEqual(grown, []);
