@@ -38,6 +38,7 @@ import {
   STREAM_BYTES_MIN,
   STREAM_CHUNKS_IN_FLIGHT_MAX,
   STREAM_STALL_MS_MAX,
+  STREAM_YIELD_MS,
   TRANSFERRED_BYTES_MIN,
 } from "../shared/limits.ts";
 import { JsonWriter } from "../results/json_writer.ts";
@@ -186,16 +187,17 @@ function sendPiece(options: { readonly isLast: boolean }): void {
   sentCount++;
   memory.onUsed();
   let credits = Atomics.load(cells, CELL.credits);
-  for (let waitedMs = 0; credits <= 0;) {
-    if (Atomics.load(cells, CELL.stopped) === ticket) throw new QueryStopped("stopped");
-    if (waitedMs >= STREAM_STALL_MS_MAX) {
+  for (let readMs = performance.now(); credits <= 0;) {
+    // A client that still reads gets the reason for a stop after its last row.
+    const stallMsMax = stopMessage() === undefined ? STREAM_STALL_MS_MAX : STREAM_YIELD_MS;
+    if (performance.now() - readMs >= stallMsMax) {
       throw new QueryStopped("the client stopped reading the response");
     }
     Atomics.wait(cells, CELL.credits, credits, CREDIT_POLL_MS);
     const before = credits;
     credits = Atomics.load(cells, CELL.credits);
     // Consuming part of a large chunk also counts as progress.
-    waitedMs = credits === before ? waitedMs + CREDIT_POLL_MS : 0;
+    if (credits !== before) readMs = performance.now();
   }
   const bytes = json.take();
   Atomics.sub(cells, CELL.credits, creditsOf(bytes.length));

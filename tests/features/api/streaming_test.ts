@@ -3,13 +3,13 @@
  * the response and the resources it pins are soon released. These tests use small sizes; for the
  * full sizes, run `deno run -A tests/features/limits/main.ts`.
  */
-import { ok, strictEqual } from "node:assert/strict";
+import { match, ok, strictEqual } from "node:assert/strict";
 import { SHORT_READ_CHARACTERS_MAX } from "../../../src/state_machine/shared/limits.ts";
 import { LEFTOVER_BYTES_MAX, rowsSql, stopReading, streamRows } from "../limits/big_result.ts";
 import { execute, query } from "../limits/client.ts";
 import { isEstablished, MIB, waitUntil } from "../limits/process_figures.ts";
 import { RawClient } from "../limits/raw_client.ts";
-import { startNode } from "../../support/process.ts";
+import { sleep, startNode } from "../../support/process.ts";
 
 /**
  * Bound on the live database's `-wal` while a reader blocks checkpoints. The read gate closes at 64
@@ -39,6 +39,23 @@ for (const flags of [[], ["--on-disk"]]) {
     ok((await query(node.url, ["SELECT length(x) FROM filler"])).includes("[[1048576]]"));
   });
 }
+
+Deno.test("a client that reads slowly learns that its query has held up the WAL", async () => {
+  await using node = await startNode();
+  await execute(node.url, ["CREATE TABLE filler(x)", "INSERT INTO filler VALUES(0)"]);
+  const sql = "SELECT zeroblob(100000) FROM filler, generate_series(1, 1e9)";
+  const { body } = await fetch(`${node.url}/db/query?q=${encodeURIComponent(sql)}`);
+  const update = `UPDATE filler SET x = randomblob(${10 * MIB})`;
+  const written = Array.fromAsync({ length: 8 }, () => execute(node.url, [update]));
+  let tail = "";
+  for await (const text of body!.pipeThrough(new TextDecoderStream())) {
+    tail = (tail + text).slice(-200);
+    // About 30 MB a second, which is much less than the node could send.
+    await sleep(text.length / 30_000);
+  }
+  await written;
+  match(tail, /\]\],"error":"query interrupted: it held up the write-ahead log"/);
+});
 
 Deno.test("a query that times out in mid-stream reports the error after its last row", async () => {
   await using node = await startNode();

@@ -17,9 +17,9 @@ const MEMORY_BYTES = 512 * 2 ** 20;
 const ROW_COUNT = 12;
 const INSERT = "REPLACE INTO t VALUES(?, ?)";
 
-/** What a node may say instead of doing the work. */
+/** What a node may say instead of doing the work. A long read may meet the limit of the WAL. */
 const REFUSAL =
-  /\b(413|503)\b|OVERLOADED|TOO_LARGE|RESULT_LOST|Too many requests|Not enough memory/;
+  /\b(413|503)\b|OVERLOADED|TOO_LARGE|RESULT_LOST|Too many requests|Not enough memory|held up the write-ahead log/;
 
 const made = new Map<string, string>();
 function textOf(unit: string, count: number): string {
