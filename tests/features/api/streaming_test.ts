@@ -47,8 +47,9 @@ Deno.test("a client that reads slowly learns that its query has held up the WAL"
   const { body } = await fetch(`${node.url}/db/query?q=${encodeURIComponent(sql)}`);
   const update = `UPDATE filler SET x = randomblob(${10 * MIB})`;
   const written = Array.fromAsync({ length: 8 }, () => execute(node.url, [update]));
+  ok(body);
   let tail = "";
-  for await (const text of body!.pipeThrough(new TextDecoderStream())) {
+  for await (const text of body.pipeThrough(new TextDecoderStream())) {
     tail = (tail + text).slice(-200);
     // About 30 MB a second, which is much less than the node could send.
     await sleep(text.length / 30_000);

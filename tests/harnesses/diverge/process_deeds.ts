@@ -134,7 +134,8 @@ export class Deeds {
   /** Removes a member and adds an empty one. */
   async #replace({ byLog }: { readonly byLog: boolean }): Promise<void> {
     if (!byLog) await this.#cutLogs();
-    const member = this.#any();
+    // A slower successor, such as an emulated one, would find a snapshot quicker than its log.
+    const member = this.#any({ except: byLog ? await this.#cluster.leader() : undefined });
     const isOnDisk = member.flags.includes("--on-disk");
     await this.#cluster.remove(member);
     this.#counts.removals++;
@@ -189,8 +190,8 @@ export class Deeds {
     }
   }
 
-  #any(): Member {
-    const member = this.#random.pick(this.#cluster.available);
+  #any({ except }: { readonly except?: Member | undefined } = {}): Member {
+    const member = this.#random.pick(this.#cluster.available.filter((each) => each !== except));
     if (member === undefined) throw new Error("Deeds: no member runs");
     return member;
   }
