@@ -50,8 +50,8 @@ const SPARE_SHARE = { entry: 1 / 2, query: 1 / 4 } as const;
 const GARBAGE_SHARE = 1 / 64;
 
 /**
- * The pause between the collections of a thread that lacks memory. Unless its known garbage could make the
- * room, it is a multiple of the last one's duration: they hold up the work that would free the memory.
+ * The pause between the collections of a thread that lacks memory. While it can wait, and its known garbage
+ * cannot make the room, it is a multiple of the last one's duration: they hold up the work that frees memory.
  */
 const COLLECTION_PAUSE = { msMin: 200, factor: 20 } as const;
 
@@ -146,12 +146,12 @@ function freeBytes(): number {
   return memoryBytes() - CODE_BYTES - residentBytes() - kib * 1024;
 }
 
-/** Whether this much is free now. */
-export function hasRoom(bytes: number): boolean {
+/** Whether this much is free now. @param isLast whether the caller refuses its work otherwise. */
+export function hasRoom(bytes: number, { isLast } = { isLast: false }): boolean {
   const missingBytes = bytes - freeBytes();
   if (missingBytes <= 0) return true;
-  const mayHelp = isCollectionDue || countedBytes * COPIES.body >= missingBytes;
-  const pauseMs = mayHelp ? 0 : collected.durationMs * COLLECTION_PAUSE.factor;
+  const isUrgent = isLast || isCollectionDue || countedBytes * COPIES.body >= missingBytes;
+  const pauseMs = isUrgent ? 0 : collected.durationMs * COLLECTION_PAUSE.factor;
   if (performance.now() - collected.atMs < Math.max(pauseMs, COLLECTION_PAUSE.msMin)) return false;
   collect();
   return freeBytes() >= bytes;
@@ -162,7 +162,7 @@ export function hasRoomForThread(): boolean {
 }
 
 export function hasRoomForResults(length: number): boolean {
-  return length <= UNCHECKED_LENGTH_MAX || hasRoom(length * COPIES.result);
+  return length <= UNCHECKED_LENGTH_MAX || hasRoom(length * COPIES.result, { isLast: true });
 }
 
 /** Yields while it is worth waiting for this much. @throws {OperatingError} `overloaded` */
@@ -173,7 +173,9 @@ function* waitsFor(
   for (let busyMs = nowMs(); !hasRoom(bytes); yield) {
     if (reservedBytes() > 0) busyMs = nowMs();
     const isOverdue = nowMs() - startedMs >= MEMORY_WAIT_MS_MAX;
-    if (isOverdue || nowMs() - busyMs >= WAIT_MS.idle) throw shortage(bytes);
+    if (!isOverdue && nowMs() - busyMs < WAIT_MS.idle) continue;
+    if (hasRoom(bytes, { isLast: true })) return;
+    throw shortage(bytes);
   }
 }
 

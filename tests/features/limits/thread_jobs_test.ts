@@ -20,8 +20,8 @@ import { listDescriptors, listThreads, openFilesMax, waitUntil } from "./process
 
 /** Deno keeps the event loop of the Worker that has run last, until another one runs. */
 const ENDED_LOOPS_MAX = 1;
-/** The writer, a reader, the thread for digests, that of the history's folder, and two for HTTP. */
-const LASTING_WORKERS = 6;
+/** The writer, a reader, two for HTTP, and those for digests, the frequent scans and the history's folder. */
+const LASTING_WORKERS = 7;
 const DELETED_FILE = /\/dust-cluster-.* \(deleted\)$/;
 const BODY_BYTES_MAX = 10_000;
 /** SQL of over `BODY_BYTES_MAX` runs on a thread of its own. */
