@@ -5,6 +5,7 @@
  */
 import { OperatingError } from "../../base/errors/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
+import { scaledLimit } from "../../base/os/deno_memory_budget.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";
 import { GrpcChannel } from "../grpc/grpc_endpoint.ts";
 import { makeHello } from "../handshake.ts";
@@ -13,6 +14,7 @@ import {
   CALL_BODIES_BYTES_MAX,
   CALL_CHANNELS_MAX,
   CALLS_IN_FLIGHT_MAX,
+  PIECE_BYTES,
   STREAMED_CALL_MS_MAX,
 } from "../limits.ts";
 import { OutboundCall } from "./outbound_call.ts";
@@ -87,7 +89,11 @@ export class PeerCalls {
       hello: () => makeHello(identity(), {}),
       services,
       reserve: (bytes) => {
-        if (this.#bodyBytes > 0 && this.#bodyBytes + bytes > CALL_BODIES_BYTES_MAX) return false;
+        // A body arrives before its request can wait for memory.
+        const bytesMax = bytes > PIECE_BYTES
+          ? scaledLimit(CALL_BODIES_BYTES_MAX)
+          : CALL_BODIES_BYTES_MAX;
+        if (this.#bodyBytes > PIECE_BYTES && this.#bodyBytes + bytes > bytesMax) return false;
         this.#bodyBytes += bytes;
         return true;
       },

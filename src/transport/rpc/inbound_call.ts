@@ -110,7 +110,10 @@ export class InboundCall {
       throw new OperatingError("too_large", `Request of ${head.bodyBytes} bytes is too large`);
     }
     if (!reserve(head.bodyBytes)) {
-      throw new OperatingError("overloaded", "Too many concurrent large requests between nodes");
+      throw new OperatingError(
+        "overloaded",
+        "Too many requests: large ones from other nodes are in flight",
+      );
     }
     this.#opening = { hello, head };
     this.#body = new Uint8Array(head.bodyBytes);
