@@ -127,7 +127,7 @@ export const SNAPSHOT_SILENCE_MS_MAX = 30_000;
  */
 export const SNAPSHOT_RESUME_BYTES_PER_MS = 50_000;
 
-/** Inbound calls in progress, and their total body bytes. Further calls are refused as busy. */
+/** Inbound calls in progress, and their total body bytes (less for large bodies on a small node). Further calls are refused as busy. */
 export const CALLS_IN_FLIGHT_MAX = 8192;
 export const CALL_BODIES_BYTES_MAX = 256 * 1024 * 1024;
 

@@ -50,8 +50,8 @@ const SPARE_SHARE = { entry: 1 / 2, query: 1 / 4 } as const;
 const GARBAGE_SHARE = 1 / 64;
 
 /**
- * The pause between the collections of a thread that lacks memory. While it can wait, and its known garbage
- * cannot make the room, it is a multiple of the last one's duration: they hold up the work that frees memory.
+ * The pause between full collections while memory is short. A collection delays the work that would free memory,
+ * so a caller that can wait pauses for `factor` times its duration, unless the counted garbage would suffice.
  */
 const COLLECTION_PAUSE = { msMin: 200, factor: 20 } as const;
 

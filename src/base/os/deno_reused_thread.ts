@@ -10,7 +10,7 @@ export class ReusedThread<Service extends Methods<Service>> {
   readonly #idleLimit = new IdleLimit();
   /** With the timers that end them. The last is used first, so that spare ones do end. */
   readonly #idle = new Map<WorkerThread<Service>, Timer>();
-  /** Those that will be kept after their job. */
+  /** Running threads that return to the pool after their job. `endAll` clears it. */
   readonly #busy = new Set<WorkerThread<Service>>();
 
   constructor(source: URL, clock: Clock) {

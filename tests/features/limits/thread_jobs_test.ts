@@ -20,7 +20,7 @@ import { listDescriptors, listThreads, openFilesMax, waitUntil } from "./process
 
 /** Deno keeps the event loop of the Worker that has run last, until another one runs. */
 const ENDED_LOOPS_MAX = 1;
-/** The writer, a reader, two for HTTP, and those for digests, the frequent scans and the history's folder. */
+/** The writer, a reader, two HTTP threads, and one each for digests, frequent scans and the history's folder. */
 const LASTING_WORKERS = 7;
 const DELETED_FILE = /\/dust-cluster-.* \(deleted\)$/;
 const BODY_BYTES_MAX = 10_000;
